@@ -72,6 +72,7 @@ impl Benchmark {
     ) -> Result<Measurement> {
         let (op, clients) = (self.op, self.clients);
         let mut workload = op.workload(dataset, clients, addresses, servers)?;
+
         let load = Load {
             clients,
             connections: self.connections,
@@ -83,6 +84,7 @@ impl Benchmark {
         let (errors, answers) = (outcome.errors, outcome.answers);
         ensure!(errors == 0, "{errors} of {answers} responses are errors");
         ensure!(answers > 0, "no response was received");
+
         let offered_per_sec = match self.pace {
             Pace::Closed => None,
             Pace::Open { per_sec } => Some(per_sec),
@@ -136,6 +138,7 @@ impl std::fmt::Display for Measurement {
             self.generator_cpu_us,
             self.rss_bytes >> 20,
         )?;
+
         match self.offered_per_sec {
             Some(per_sec) => write!(f, " · {per_sec:.0}/s offered, {} late", self.late),
             None => Ok(()),

@@ -59,6 +59,7 @@ impl Collector {
         };
         let store =
             Cluster::start(Setup::new(Target::Catena, 1).placements(vec![placement])).await?;
+
         let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()));
         let catena = Tool::new(program.into()).env("CATENA_ENDPOINTS", &store.endpoints());
         let process = catena.spawn(&[
@@ -71,6 +72,7 @@ impl Collector {
             ),
             &format!("--collector-size-mib={size_mib}"),
         ])?;
+
         let answers = async || catena.run(&["ctl", "trace", "ls"]).ok()?.ok().ok();
         let started = wait_until("the collector answers", Duration::from_secs(60), answers).await;
         ensure!(
@@ -78,6 +80,7 @@ impl Collector {
             "the collector does not start: {}",
             process.output()
         );
+
         Ok(Self {
             process,
             catena,
@@ -103,14 +106,17 @@ impl Collector {
                 answers.spawn(self.send(traces.flatten().collect())?);
                 sent += 1;
             }
+
             while let Some(is_accepted) = answers.try_join_next() {
                 accepted += u64::from(is_accepted?);
             }
+
             let files = fs::read_dir(self.dir.path())?.flatten();
             let sizes = files.filter_map(|file| Some(file.metadata().ok()?.len()));
             largest_bytes = largest_bytes.max(sizes.sum());
             sleep(SIZE_INTERVAL).await;
         }
+
         let used = before.until(&process.sample()?);
         Ok(LoadResult {
             accepted_per_second: (accepted * REQUEST_SPANS) as f64 / used.time.as_secs_f64(),
@@ -160,6 +166,7 @@ impl Collector {
             }],
             ..ResourceSpans::default()
         }];
+
         let request = Request::post(format!("http://{}/v1/traces", self.address))
             .header("content-type", "application/x-protobuf")
             .body(
@@ -187,6 +194,7 @@ fn trace(id: u128, spans: u64) -> Vec<Span> {
         ("thread.name", "worker-12"),
         ("user.id", &user),
     ];
+
     let attributes = Vec::from(attributes.map(|(key, text)| attribute(key, text.into())));
     let span = |number: u64| Span {
         trace_id: id.to_be_bytes().into(),
@@ -209,6 +217,7 @@ fn trace(id: u128, spans: u64) -> Vec<Span> {
         attributes: attributes.clone(),
         ..Span::default()
     };
+
     // A span is exported when it ends, so children come before their parent.
     (1..=spans).rev().map(span).collect()
 }

@@ -37,6 +37,7 @@ impl Machine {
         let cpu = cpu
             .unwrap_or("unknown")
             .trim_start_matches(['\t', ':', ' ']);
+
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")?;
         Ok(Self {
             cpu: cpu.to_owned(),

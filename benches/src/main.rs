@@ -157,6 +157,7 @@ fn main() -> Result<()> {
         Command::Baseline | Command::ServicesServer(_)
     );
     let _scratch = (!hidden).then(Scratch::new).transpose()?;
+
     match arguments.command {
         Command::Full(full) => full.run(),
         Command::Quick(quick) => quick.run(),

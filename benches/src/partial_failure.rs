@@ -98,6 +98,7 @@ alternately cut off and connected for {FLAP_TIME:?}.
 async fn table(rounds: u32) -> Result<String> {
     let network = Network::up().await?;
     network.enter()?;
+
     let mut table = String::new();
     for (fault, title) in FAULTS {
         let mut own = Vec::new();
@@ -122,6 +123,7 @@ fn row(own: &[Round], of_etcd: &[Round]) -> Option<String> {
                 .collect(),
         )
     };
+
     let spreads = [millis(own)?, millis(of_etcd)?];
     let ratio = spreads[0].median / spreads[1].median;
     let times =
@@ -131,6 +133,7 @@ fn row(own: &[Round], of_etcd: &[Round]) -> Option<String> {
             .map(|rounds| rounds.iter().map(count).sum::<u32>().to_string())
             .join(" / ")
     };
+
     Some(format!(
         "{} | {ratio:.2} | {} | {} | {}",
         times.join(" | "),
@@ -244,6 +247,7 @@ async fn inject(
 async fn longest_pause(clients: &[Client], end: Instant) -> Duration {
     let mut ticks = interval(PAUSE);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     let mut clients = clients.iter().cycle();
     let mut writes = FuturesUnordered::new();
     let mut last_success = Instant::now();

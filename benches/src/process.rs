@@ -182,12 +182,14 @@ fn cpu(pid: u32) -> Result<Duration> {
         tv_sec: 0,
         tv_nsec: 0,
     };
+
     // SAFETY: each call only writes to a local variable of the right type.
     let is_read = unsafe {
         libc::clock_getcpuclockid(pid, &raw mut clock) == 0
             && libc::clock_gettime(clock, &raw mut time) == 0
     };
     ensure!(is_read, "process {pid} has ended");
+
     Ok(Duration::new(
         time.tv_sec.try_into()?,
         time.tv_nsec.try_into()?,

@@ -158,6 +158,7 @@ impl Rounds<'_> {
         if system != System::Baseline {
             DATASET.write(&addresses, &servers)?;
         }
+
         for benchmark in benchmarks
             .iter()
             .filter(|benchmark| system.answers(benchmark.op))

@@ -37,6 +37,7 @@ impl Scratch {
             anyhow::anyhow!("the temporary directory is {} already", present.display())
         })?;
         let scratch = Self { dir: dir.clone() };
+
         // Installed before the first server starts, so that no server outlives an interruption.
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -46,6 +47,7 @@ impl Scratch {
             let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
             kinds.map(|kind| signal(kind).map(|signal| (kind, signal)))
         };
+
         let [interrupt, terminate] = signals;
         let (interrupt, terminate) = (interrupt?, terminate?);
         thread::Builder::new()

@@ -97,6 +97,7 @@ impl Soak {
                 latencies.record(latency??);
             }
         }
+
         while let Some(latency) = requests.join_next().await {
             latencies.record(latency??);
         }
@@ -111,6 +112,7 @@ impl Soak {
                 self.attempt(work, number, self.up.gateway(attempt)),
             )
             .await;
+
             match result.context("no answer").flatten() {
                 Err(_) if Instant::now() < end => sleep(RETRY_PAUSE).await,
                 result => {

@@ -48,6 +48,7 @@ impl Up {
             .args(flags)
             .stdout(Stdio::null())
             .spawn()?;
+
         let client = WebClient::new(&"http://127.0.0.1".parse()?).map_err(anyhow::Error::msg)?;
         let mut this = Self {
             up,
@@ -56,6 +57,7 @@ impl Up {
             store_port,
             gateway_port,
         };
+
         let begun = Instant::now();
         while let Err(error) = this.stock_up().await {
             ensure!(
@@ -64,6 +66,7 @@ impl Up {
             );
             sleep(Duration::from_millis(500)).await;
         }
+
         // The consumers divide their partitions.
         sleep(Duration::from_secs(3)).await;
         Ok(this)

@@ -59,6 +59,7 @@ fn run(
     std::fs::create_dir_all(&folder)?;
     let log = folder.join(log);
     let file = File::create(&log)?;
+
     let mut cargo = framework::cargo();
     cargo
         .args(["test", "--offline"])
@@ -76,6 +77,7 @@ fn run(
         .stdout(file.try_clone()?)
         .stderr(file)
         .process_group(0);
+
     let began = Instant::now();
     let mut group = Group(cargo.spawn().context("cannot start cargo")?);
     let status = group.wait(began + max)?;

@@ -45,6 +45,7 @@ fn main() -> ExitCode {
         Some("--try") => test_selected(|mutant| args[1..].contains(&mutant.number)),
         _ => return libtest_mimic::run(&Arguments::from_args(), checks()).exit_code(),
     };
+
     match report {
         Ok(report) => {
             println!("{report}");

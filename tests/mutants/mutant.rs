@@ -110,6 +110,7 @@ impl Mutant {
                 mutants.extend(read.with_context(|| path.display().to_string())?);
             }
         }
+
         mutants.sort_by(|one, other| one.number.cmp(&other.number));
         for pair in mutants.windows(2) {
             let [one, other] = [&pair[0], &pair[1]];
@@ -138,6 +139,7 @@ impl Mutant {
             ensure!(!found.is_empty(), "the head has no `{name}:`");
             Ok(found)
         };
+
         let files: BTreeSet<PathBuf> = patch
             .lines()
             .filter_map(|line| line.strip_prefix("+++ b/"))
@@ -147,12 +149,14 @@ impl Mutant {
             bail!("{} is not production code", file.display());
         }
         ensure!(!files.is_empty(), "the patch changes nothing");
+
         let (breaks, guarantee) = (fields("Breaks")?.remove(0), fields("Guarantee")?.remove(0));
         let (commands, outputs) = (fields("Test")?, fields("Output")?);
         ensure!(
             commands.len() == outputs.len(),
             "each `Test:` needs an `Output:`"
         );
+
         let mutants = commands.iter().zip(&outputs).map(|(command, outputs)| {
             Ok(Self {
                 number: number.to_owned(),

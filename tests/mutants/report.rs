@@ -69,6 +69,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "| mutant | breaks | guarantee | killed by | result |")?;
         writeln!(f, "|---|---|---|---|---|")?;
+
         for Line { mutant, result, .. } in &self.lines {
             let suite = mutant.command.binary.strip_prefix("--test ");
             let suite = suite.unwrap_or("unit tests");
@@ -81,6 +82,7 @@ impl fmt::Display for Report {
                 mutant.command.test,
             )?;
         }
+
         for line in &self.lines {
             match &line.result {
                 MutantResult::Killed | MutantResult::Survived => {}

@@ -30,12 +30,14 @@ impl Session {
     /// Tests some mutants.
     pub(crate) fn test(&self, selected: &[&Mutant]) -> Result<Report> {
         self.check_without_mutants(selected)?;
+
         // A patch is applied once for all of its tests.
         let mut patches: Vec<_> = selected
             .chunk_by(|one, other| one.path == other.path)
             .collect();
         // Mutants of the same crate and test are tested one after another, to build less.
         patches.sort_by_key(|patch| (&patch[0].command.binary, &patch[0].files, &patch[0].number));
+
         let mut lines = Vec::new();
         for patch in patches {
             let _applied = self.tree.apply(patch[0])?;
@@ -64,9 +66,11 @@ impl Session {
                 same.push(command);
             }
         }
+
         for (number, command) in tests.into_values().flatten().enumerate() {
             let built = cargo::build(&self.tree, command, &format!("unchanged-{number}-build"))?;
             ensure!(built.success, "the tree does not build:\n{}", end(&built));
+
             let test = cargo::test(&self.tree, command, &format!("unchanged-{number}"))?;
             let passed = test.success && results(&test, command).any(|result| result == "ok");
             ensure!(
@@ -75,6 +79,7 @@ impl Session {
                 command.line(),
                 end(&test)
             );
+
             eprintln!(
                 "passes without mutants: {} ({} s)",
                 command.line(),
@@ -96,6 +101,7 @@ impl Session {
                 built.took,
             ));
         }
+
         let test = cargo::test(&self.tree, command, &log)?;
         let result = if test.timed_out {
             MutantResult::TimedOut(end(&test))

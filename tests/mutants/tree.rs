@@ -47,6 +47,7 @@ pub(crate) fn files(root: &Path) -> Result<BTreeSet<PathBuf>> {
         "--others",
         "--exclude-standard",
     ]);
+
     let listed = git.current_dir(root).output();
     if let Ok(listed) = listed
         && listed.status.success()
@@ -58,6 +59,7 @@ pub(crate) fn files(root: &Path) -> Result<BTreeSet<PathBuf>> {
             .filter(|name| root.join(name).is_file());
         return Ok(there.collect());
     }
+
     let mut found = BTreeSet::new();
     walk(root, Path::new(""), &mut found)?;
     Ok(found)
@@ -86,23 +88,27 @@ impl Tree {
         let lock = File::create(folder.join("lock"))?;
         lock.lock()
             .context("cannot lock the copy of the source tree")?;
+
         let tree = Self {
             _lock: lock,
             root: folder.join("tree"),
             target: folder.join("target"),
         };
         fs::create_dir_all(&tree.root)?;
+
         let wanted = files(root)?;
         let mut there = BTreeSet::new();
         walk(&tree.root, Path::new(""), &mut there)?;
         for gone in there.difference(&wanted) {
             fs::remove_file(tree.root.join(gone))?;
         }
+
         for file in &wanted {
             let content = fs::read(root.join(file))?;
             tree.write(file, &content)
                 .with_context(|| format!("copy {}", file.display()))?;
         }
+
         if !tree.target.exists() {
             tree.link_libraries(&target.join("debug"))?;
         }
@@ -130,6 +136,7 @@ impl Tree {
             let Ok(entries) = fs::read_dir(from.join(folder)) else {
                 continue;
             };
+
             for entry in entries {
                 let name = entry?.file_name();
                 let text = name.to_string_lossy();
@@ -151,6 +158,7 @@ impl Tree {
         if check {
             git.arg("--check");
         }
+
         // Otherwise git would use the surrounding repository and its root.
         let ceiling = self.root.parent().unwrap_or(&self.root);
         let applied = git
@@ -160,6 +168,7 @@ impl Tree {
             .stdin(Stdio::null())
             .output()
             .context("cannot start git")?;
+
         ensure!(
             applied.status.success(),
             "{} does not apply any more:\n{}",
@@ -218,6 +227,7 @@ fn link_or_copy(from: &Path, to: &Path) -> Result<()> {
         }
         return Ok(());
     }
+
     let product = from
         .extension()
         .is_some_and(|kind| kind == "rlib" || kind == "rmeta" || kind == "so");
@@ -225,6 +235,7 @@ fn link_or_copy(from: &Path, to: &Path) -> Result<()> {
         return Ok(());
     }
     fs::copy(from, to)?;
+
     // Keeps the modification times, which cargo compares.
     File::open(to)?.set_modified(meta.modified()?)?;
     Ok(())

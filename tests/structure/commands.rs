@@ -17,6 +17,7 @@ fn suites_that_cargo_test_leaves_out_are_in_the_script() {
         .split([' ', ')'])
         .chain(["kubernetes", "programs"])
         .collect();
+
     for manifest in manifests().values() {
         let manifest: Table = manifest.parse().unwrap();
         let suites = manifest.get("test").and_then(|suites| suites.as_array());
@@ -42,6 +43,7 @@ fn examples_in_the_documentation_are_tested() {
         if !manifest.contains("doctest = false") || !root().join(&folder).exists() {
             continue;
         }
+
         for path in files(&folder) {
             let text = fs::read_to_string(&path).unwrap();
             let comments = text.lines().filter(|line| line.trim().starts_with("//"));

@@ -34,6 +34,7 @@ fn compile(folders: &[&str]) -> Compiler {
             .is_some_and(|extension| extension == "proto")
     });
     files.sort();
+
     let mut compiler = Compiler::new([proto]).unwrap();
     compiler
         .include_source_info(true)
@@ -54,6 +55,7 @@ fn generate() -> BTreeMap<String, Vec<u8>> {
         .out_dir(out.path())
         .compile_fds(descriptors)
         .unwrap();
+
     let mut files = BTreeMap::from([
         (
             "services.bin".to_owned(),
@@ -65,6 +67,7 @@ fn generate() -> BTreeMap<String, Vec<u8>> {
             etcd_descriptors(),
         ),
     ]);
+
     for entry in fs::read_dir(out.path()).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();

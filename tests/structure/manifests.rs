@@ -112,6 +112,7 @@ pub(crate) fn manifests() -> BTreeMap<String, String> {
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.is_dir())
         .collect();
+
     let others = [
         "tests/store/checker",
         "tests/framework",
@@ -120,6 +121,7 @@ pub(crate) fn manifests() -> BTreeMap<String, String> {
         "benches",
     ];
     folders.extend(others.map(|folder| root().join(folder)));
+
     let read = |folder: &Path| {
         let name = folder.file_name().unwrap().to_string_lossy().into_owned();
         (name, fs::read_to_string(folder.join("Cargo.toml")).unwrap())
@@ -149,6 +151,7 @@ fn crates_have_only_the_allowed_dependencies() {
         let Some(allowed) = allowed.get(name.as_str()) else {
             panic!("crates/{name} is not in the map of crates/README.md");
         };
+
         for dependency in dependencies(&manifest) {
             if let Some(to) = dependency.name.strip_prefix("catena-") {
                 let is_for_tests = dependency.section == "dev-dependencies"
@@ -297,6 +300,7 @@ fn versions_and_features_are_only_in_the_workspace_manifest() {
                 dependency.section, dependency.name
             );
         }
+
         assert!(
             !manifest.contains("[features]") || WITH_FEATURES.contains(&(&name, "[features]")),
             "{name} defines features"

@@ -53,11 +53,13 @@ pub(crate) fn production(folder: &str) -> Vec<Source> {
             .enumerate()
             .filter(|(_, line)| !line.trim_start().starts_with("//"))
             .map(|(number, line)| (number + 1, line.to_owned()));
+
         Source {
             path: path.strip_prefix(&root).unwrap().display().to_string(),
             lines: lines.collect(),
         }
     };
+
     let is_generated = |path: &Path| {
         path.parent()
             .is_some_and(|parent| parent.ends_with("generated"))
@@ -198,6 +200,7 @@ fn tasks_are_spawned_and_joined_with_shared_code() {
         "runtime",
         "util",
     ];
+
     let mut found = occurrences("crates", &generic);
     found.retain(|place| {
         let is_in = |name| place.starts_with(&format!("crates/{name}/"));
@@ -243,6 +246,7 @@ fn detaches_task(lines: &[(usize, String)]) -> bool {
     let Some((function, _)) = call.split_once('(') else {
         return false;
     };
+
     let spawns = [
         "spawn",
         "tokio::spawn",
@@ -252,6 +256,7 @@ fn detaches_task(lines: &[(usize, String)]) -> bool {
     if !spawns.contains(&function) {
         return false;
     }
+
     let mut lines = lines.iter().map(|(_, line)| line.as_str());
     let last = lines.find(|&line| indent(line) == indent(first) && !line.ends_with(['(', '{']));
     last.is_some_and(|line| line.ends_with(';'))
@@ -271,6 +276,7 @@ fn detached_tasks_are_listed() {
             }
         }
     }
+
     assert!(
         found.is_empty(),
         "keep the handle, or extend DETACHED_TASKS: {found:#?}"
@@ -294,6 +300,7 @@ fn only_listed_modules_know_that_a_store_is_embedded() {
         "crates/data/src/identity/",
         "crates/data/src/shards/",
     ];
+
     let mut found = occurrences("crates", &["_embedded", "::Embedded", "\"embedded\""]);
     found.retain(|place| !exempt.iter().any(|path| place.starts_with(*path)));
     assert!(found.is_empty(), "use the trait Kv: {found:#?}");

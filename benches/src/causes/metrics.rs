@@ -16,6 +16,7 @@ impl Metrics {
     pub(super) fn read(path: &Path) -> Result<Self> {
         let rows = rows(path)?;
         ensure!(rows.len() > 3, "{} has no figures", path.display());
+
         let (head, rows) = rows.split_at(3);
         let rows: Vec<_> = rows.iter().filter(|it| number(&it[0]).is_some()).collect();
         let mut nodes = HashMap::new();
@@ -33,6 +34,7 @@ impl Metrics {
                 }
             }
         }
+
         let times = rows.iter().filter_map(|row| number(&row[0])).collect();
         Ok(Self { times, nodes })
     }

@@ -97,6 +97,7 @@ impl Scenario {
             "availability" => Measure::Errors,
             other => bail!("the metric {other} is neither latency nor availability"),
         };
+
         let metrics = Metrics::read(&dir.join("metrics.csv"))?;
         // The first period shows the level before the fault, if it has ended before the violation.
         let has_ended = |end: &f64| *end <= target.timestamp;
@@ -106,6 +107,7 @@ impl Scenario {
             node.recent = metrics.samples(name);
             node.normal.extend(node.recent.drain(..before));
         }
+
         let at = self.names.iter().position(|name| *name == target.node);
         let at = at.context("the target is not in graph.csv")?;
         let is_cause = |(at, _): &(usize, f64)| self.names[*at] == root_cause.node;

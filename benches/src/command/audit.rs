@@ -33,6 +33,7 @@ impl Audit {
             let program = program.clone();
             runtime.block_on(Testbed::start(system, program, Layout::Single, flags))
         };
+
         let flag = format!("--audit-log-dir={}", dir.path().display());
         let testbeds = [start(&[])?, start(&[&flag])?];
         for (clients, requests) in LOADS {
@@ -47,6 +48,7 @@ impl Audit {
                 println!("{clients} clients: {cpu_us:.1?} µs without and with the log");
                 ratios.push(cpu_us[1] / cpu_us[0]);
             }
+
             let ratio = Spread::of(ratios).context("there are no rounds")?;
             println!("{clients} clients: ratio {}", shown(ratio));
         }

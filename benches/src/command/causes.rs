@@ -26,11 +26,13 @@ impl Causes {
             "{} has no faults: expected graph.csv, noissue/, and train/ or test/",
             self.data.display()
         );
+
         let within = |places: usize| {
             let is_within = |it: &&Outcome| it.place.is_some_and(|place| place <= places);
             let (found, all) = (outcomes.iter().filter(is_within).count(), outcomes.len());
             format!("{found} of {all} faults ({} %)", found * 100 / all)
         };
+
         let mut out = format!(
             "# Ranking of causes\n\n\
              Commit {}. `cargo run --release -p catena-benches -- causes DIRECTORY` calls the function that ranks the causes of\n\
@@ -44,10 +46,12 @@ impl Causes {
             within(3),
             within(1)
         );
+
         for outcome in &outcomes {
             let place = outcome.place.map_or("none".to_owned(), |it| it.to_string());
             out += &format!("| {} | {} | {place} |\n", outcome.fault, outcome.metric);
         }
+
         fs::create_dir_all(&self.output)?;
         fs::write(self.output.join("causes.md"), &out)?;
         println!("{out}\nwritten to {}", self.output.display());

@@ -36,6 +36,7 @@ impl EtcdBenchmark {
             Contender::own(System::Catena)?,
             Contender::own(System::Etcd37)?,
         ];
+
         let (machine, runtime, requests) =
             (Machine::detect()?, Runtime::new()?, self.requests as usize);
         let mut outcomes = Vec::new();
@@ -55,6 +56,7 @@ impl EtcdBenchmark {
                         figures[index].push(measured);
                     }
                 }
+
                 outcomes.extend(layout.cases().enumerate().map(|(index, case)| Outcome {
                     layout,
                     case,
@@ -63,6 +65,7 @@ impl EtcdBenchmark {
                 }));
             }
         }
+
         let report = report(&machine, &outcomes, self.rounds, requests);
         fs::create_dir_all(&self.output)?;
         fs::write(self.output.join("etcd-benchmark.md"), &report)?;

@@ -128,6 +128,7 @@ async fn round(system: System, fault: Fault) -> Result<Round> {
     let leader = cluster.leader().await?;
     let survivors = [1, 2].map(|offset| cluster.client((leader + offset) % 3));
     let survivors: Vec<Client> = survivors.into_iter().collect::<Result<_>>()?;
+
     let failed_at = Cell::new(None);
     let mut workers = Vec::new();
     for client in &survivors {
@@ -135,6 +136,7 @@ async fn round(system: System, fault: Fault) -> Result<Round> {
             workers.push(work(client, is_write, &failed_at));
         }
     }
+
     let inject = async {
         // The fault must not keep a fixed distance to the members' timers.
         sleep(SETTLE_TIME + Duration::from_millis(rand::random_range(0..100))).await;
@@ -147,6 +149,7 @@ async fn round(system: System, fault: Fault) -> Result<Round> {
         first_write(&survivors).await;
         anyhow::Ok(begin.elapsed())
     };
+
     let all = timeout(ROUND_TIMEOUT, join(join_all(workers), inject));
     let (results, without_writes) = all.await.context("the cluster has not recovered")?;
     let slowest = results.iter().map(|(slowest, _)| *slowest).max();

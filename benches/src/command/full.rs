@@ -70,11 +70,13 @@ impl Full {
             scenarios: Vec::new(),
             minutes: 0.0,
         };
+
         let mut rounds = Rounds {
             runtime: &runtime,
             contenders: contenders.clone(),
             measured: Vec::new(),
         };
+
         for round in 0..self.rounds {
             println!("round {} of {}", round + 1, self.rounds);
             self.round(round, &mut rounds)?;
@@ -82,6 +84,7 @@ impl Full {
             results.minutes = minutes(start);
             results.write(&self.output, NAME)?;
         }
+
         for contender in contenders {
             if contender.system != System::Baseline {
                 let runner = ScenarioRunner::new(&runtime, contender);

@@ -41,6 +41,7 @@ impl Growth {
             !self.targets.contains(&System::Baseline),
             "the baseline stores no data, so its growth cannot be measured"
         );
+
         let runtime = Runtime::new()?;
         let output = self.output.clone().unwrap_or_else(|| {
             if self.sizes.short {
@@ -49,6 +50,7 @@ impl Growth {
                 concat!(env!("CARGO_MANIFEST_DIR"), "/results").into()
             }
         });
+
         let contenders = self.targets.iter().map(|system| self.contender(*system));
         let contenders: Vec<_> = contenders.collect::<Result<_>>()?;
         let kinds = match &self.only[..] {
@@ -64,6 +66,7 @@ impl Growth {
                 report.write(&output)?;
             }
         }
+
         println!(
             "\n{}\nwritten to {}",
             Report::read(&output)?.markdown(),

@@ -43,6 +43,7 @@ impl Large {
         } = Machine::detect()?;
         let mut report =
             format!("# Large stores\n\nCommit {commit}, {cpu} ({cores} cores).\n\n{METHOD}\n");
+
         let keys = self.keys as usize;
         for (keys, value_bytes) in [(keys, 3000), (keys / 10, 17_000)] {
             let contents = Contents { keys, value_bytes };
@@ -54,12 +55,14 @@ impl Large {
             }
         }
         write!(report, "\n| disk space, MiB {HEADER}")?;
+
         for value_bytes in VALUE_BYTES {
             let keys = (keys * 60 / value_bytes).min(keys / 20);
             let contents = Contents { keys, value_bytes };
             let own = LargeStore::fill(System::Catena, contents)
                 .await?
                 .disk_mib()?;
+
             let of_etcd = LargeStore::fill(System::Etcd37, contents)
                 .await?
                 .disk_mib()?;
@@ -69,6 +72,7 @@ impl Large {
                 of_etcd,
             );
         }
+
         fs::create_dir_all(&self.output)?;
         fs::write(self.output.join("large.md"), &report)?;
         println!("{report}\nwritten to {}", self.output.display());

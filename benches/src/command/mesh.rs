@@ -46,6 +46,7 @@ impl Mesh {
         } = Machine::detect()?;
         let (services, rounds) = (usize::from(self.services), self.rounds);
         let mut testbed = Testbed::start(&program::of_working_tree()?, services).await?;
+
         let mut rows = String::new();
         for (change, title) in CHANGES {
             let (mut times, mut proxies) = (Vec::new(), 0);
@@ -59,6 +60,7 @@ impl Mesh {
             let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
             rows += &format!("| {title} | {proxies} | {median} ms | {worst} ms |\n");
         }
+
         let out = format!(
             "# Control plane of the mesh\n\n\
              Commit {commit}, {cpu} ({cores} cores, shared with the store and the simulated proxies).\n\n\
@@ -70,6 +72,7 @@ impl Mesh {
             2 * services,
             testbed.control_plane.peak_bytes()? / 1_000_000,
         );
+
         fs::create_dir_all(&self.output)?;
         fs::write(self.output.join("mesh.md"), &out)?;
         println!("{out}\nwritten to {}", self.output.display());

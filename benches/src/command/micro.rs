@@ -39,6 +39,7 @@ impl Micro {
             println!("{}", component.run(times)?.0);
             return Ok(());
         }
+
         let machine = Machine::detect()?;
         let mut out = format!(
             "# Micro-benchmarks\n\nCommit {}, {}.\n",
@@ -64,6 +65,7 @@ fn components() -> Result<String> {
             let (times, taken) = component.run(TIMES)?;
             nanos.push(taken.as_secs_f64() * 1e9 / times as f64);
         }
+
         let counted = instructions(component)?;
         let counted =
             counted.map_or_else(|| "no valgrind".to_owned(), |count| format!("{count:.0}"));
@@ -90,6 +92,7 @@ async fn log() -> Result<String> {
             for _ in 0..wal::ROUNDS {
                 rounds.push(wal::round(entries, bytes).await?);
             }
+
             let spread = |figure: fn(&wal::Rates) -> f64| {
                 Spread::of(rounds.iter().map(figure).collect()).expect("there are rounds")
             };
@@ -97,6 +100,7 @@ async fn log() -> Result<String> {
                 let Spread { median, low, high } = spread(figure);
                 format!("{median:.2} ({low:.2}–{high:.2})")
             };
+
             let line = format!(
                 "| {entries} × {bytes} B | {:.0} | {:.0} | {} | {:.0} | {} |\n",
                 spread(|rates| rates.log).median,
@@ -105,10 +109,12 @@ async fn log() -> Result<String> {
                 spread(|rates| rates.framed).median,
                 ratio(|rates| rates.log / rates.framed),
             );
+
             eprint!("{line}");
             out += &line;
         }
     }
+
     let reopened = wal::reopen().await?;
     Ok(out
         + &format!(

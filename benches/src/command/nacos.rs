@@ -47,6 +47,7 @@ impl Nacos {
             ensure!(status.success(), "the benchmark has failed");
             return Ok(());
         }
+
         let Machine {
             commit, cpu, cores, ..
         } = Machine::detect()?;
@@ -56,6 +57,7 @@ impl Nacos {
             ..
         } = self;
         allow_files(2 * u64::from(connections) + 1000)?;
+
         let mut out = format!(
             "# In place of Nacos\n\n\
              Commit {commit}, {cpu} ({cores} cores, shared with the clients).\n\n\
@@ -67,11 +69,13 @@ impl Nacos {
              second after it. Nacos runs once; the other results are medians of {rounds} alternating rounds, with the range of their ratios.\n\
              Nacos is left out of the first table, because its embedded database times out on the concurrent publications.\n"
         );
+
         let large = |scale| Size {
             connections,
             scale,
             documents: 0,
         };
+
         for size in [SMALL, large(1), large(10)] {
             let measure = async |server| {
                 let figures = programs.measure(server, size).await;
@@ -79,6 +83,7 @@ impl Nacos {
                 eprintln!("{server:?}: {figures:.1?}");
                 anyhow::Ok(figures)
             };
+
             let mut pairs = Vec::new();
             for _ in 0..rounds {
                 pairs.push((
@@ -86,12 +91,14 @@ impl Nacos {
                     measure(Server::RNacos).await?,
                 ));
             }
+
             let nacos = match size.documents {
                 0 => measure(Server::Nacos).await?,
                 _ => Figures::new(),
             };
             out += &table(size, &nacos, &pairs)?;
         }
+
         fs::create_dir_all(&self.output)?;
         fs::write(self.output.join("nacos.md"), &out)?;
         println!("{out}\nwritten to {}", self.output.display());
@@ -107,6 +114,7 @@ fn table(size: Size, nacos: &Figures, rounds: &[(Figures, Figures)]) -> Result<S
         size.instances(),
         size.documents
     );
+
     for (row, (title, _)) in rounds[0].0.iter().enumerate() {
         let spread = |value: fn(f64, f64) -> f64| {
             let values = rounds
@@ -117,6 +125,7 @@ fn table(size: Size, nacos: &Figures, rounds: &[(Figures, Figures)]) -> Result<S
         let catena = spread(|catena, _| catena)?.median;
         let r_nacos = spread(|_, r_nacos| r_nacos)?.median;
         let ratio = shown(spread(|catena, r_nacos| catena / r_nacos)?);
+
         let nacos = nacos
             .get(row)
             .map(|(_, nacos)| (format!("{nacos:.0}"), format!("{:.2}", catena / nacos)));

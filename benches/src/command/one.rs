@@ -61,12 +61,14 @@ impl One {
             self.target.answers(self.op),
             "the baseline does not support this operation"
         );
+
         let runtime = Runtime::new()?;
         let program = self
             .program
             .map_or_else(|| self.target.program(), |program| Ok(Some(program)))?;
         let running = runtime.block_on(self.target.start(self.members, program))?;
         let (addresses, servers) = (running.addresses()?, running.servers()?);
+
         let dataset = Dataset {
             keys: Keys {
                 prefix: "bench/",
@@ -78,6 +80,7 @@ impl One {
             let written = dataset.write(&addresses, &servers);
             written.context("writing the keys")?;
         }
+
         let benchmark = Benchmark {
             op: self.op,
             clients: self.clients,
@@ -89,6 +92,7 @@ impl One {
             length: Duration::from_secs_f64(self.seconds),
         };
         eprintln!("{} of {servers}", self.target.title());
+
         let about = (self.target, self.members);
         let figures = benchmark.measure(about, &dataset, &addresses, &servers)?;
         if self.json {

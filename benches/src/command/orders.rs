@@ -54,6 +54,7 @@ impl Orders {
             },
             self.rate
         );
+
         let chain = Chain::start(&program::of_working_tree()?, self.postgres).await?;
         for part in 0..self.parts {
             let row = chain
@@ -62,6 +63,7 @@ impl Orders {
             println!("{row}");
             out = format!("{out}{row}\n");
         }
+
         drop(chain);
         if !self.postgres {
             let rate = orders::queue_rate().await?;
@@ -71,6 +73,7 @@ impl Orders {
             );
         }
         fs::create_dir_all(&self.output)?;
+
         let name = if self.postgres {
             "orders-postgres.md"
         } else {

@@ -42,11 +42,13 @@ impl Proxy {
     /// Measures the cases and prints the tables. A run without filters also writes `proxy.md`.
     pub(crate) fn run(self) -> Result<()> {
         ensure!(self.rounds % 2 == 1, "--rounds must be odd");
+
         let plan = Plan {
             rounds: self.rounds,
             seconds: self.seconds,
         };
         let (cases, proxies) = (selected(&self.cases), selected(&self.proxies));
+
         let (catena, counting_catena) = match self.catena {
             Some(catena) => (catena, self.counting_catena),
             None => (
@@ -54,12 +56,14 @@ impl Proxy {
                 Some(program::counting_catena()?),
             ),
         };
+
         let programs = Programs::find(&catena, counting_catena, &cases, &proxies)?;
         let left_out = match &programs.missing[..] {
             [] => String::new(),
             missing => format!("\nLeft out: {}.\n", missing.join("; ")),
         };
         print!("{}", left_out.trim_start());
+
         let is_complete = self.cases.is_empty() && self.proxies.is_empty();
         let machine = is_complete.then(Machine::detect).transpose()?;
         let testbed = Testbed::start(&programs)?;
@@ -70,11 +74,13 @@ impl Proxy {
             outcomes.extend(measure(&testbed, case, &proxies, plan).context(case.title())?);
         }
         ensure!(!outcomes.is_empty(), "no proxy can run these cases");
+
         let tables = tables(&outcomes);
         println!("\n{tables}");
         let Some(machine) = machine else {
             return Ok(());
         };
+
         let report = format!(
             "# The gateway as a reverse proxy\n\n\
              Commit {}, {} ({} cores, shared by proxy, upstream and load generator), Linux {}.\n\n\
@@ -86,6 +92,7 @@ impl Proxy {
             programs.versions.join(", "),
             method(plan),
         );
+
         fs::create_dir_all(&self.output)?;
         fs::write(self.output.join("proxy.md"), report)?;
         println!("written to {}", self.output.display());

@@ -56,6 +56,7 @@ impl Quick {
             program: Some(program::of_revision(&revision)?),
         };
         let contenders = vec![before, Contender::own(System::Catena)?];
+
         let start = Instant::now();
         let (runtime, machine) = (Runtime::new()?, Machine::detect()?);
         let mut rounds = Rounds {
@@ -63,11 +64,13 @@ impl Quick {
             contenders,
             measured: Vec::new(),
         };
+
         let length = Duration::from_secs_f64(self.seconds);
         for round in 0..self.rounds {
             rounds.closed(round, 1, &ONE_MEMBER, length)?;
             rounds.closed(round, 3, &THREE_MEMBERS, length)?;
         }
+
         let results = Results {
             machine,
             against: vec![System::Before],

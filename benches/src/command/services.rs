@@ -40,6 +40,7 @@ impl Services {
                 results.push(measurement.with_context(|| server.title.clone())?);
             }
         }
+
         let out = format!(
             "# Gateway and user service\n\n\
              Commit {}, {} ({} cores, shared by servers and load generator), {} clients, {} rounds of {} s for each server.\n\
@@ -52,6 +53,7 @@ impl Services {
             self.seconds,
             tables(&testbed.servers, &results),
         );
+
         fs::create_dir_all(&self.output)?;
         fs::write(self.output.join("services.md"), &out)?;
         println!("\n{out}\nwritten to {}", self.output.display());
@@ -66,6 +68,7 @@ impl Services {
             length: length / 5,
         };
         warm_up.run(&server.call, server.address)?;
+
         let before = server.process.sample()?;
         let latencies = Load { clients, length }.run(&server.call, server.address)?;
         let used = before.until(&server.process.sample()?);

@@ -34,6 +34,7 @@ impl Spans {
         let (rate, seconds, size_mib) = (self.rate, self.seconds, self.size_mib);
         let collector = Collector::start(&program::of_working_tree()?, size_mib).await?;
         let load = collector.load(rate, seconds).await?;
+
         let millis = |time: Duration| time.as_millis();
         let out = format!(
             "# Collector\n\n\
@@ -56,6 +57,7 @@ impl Spans {
             millis(collector.read_large_trace().await?),
             millis(collector.print_large_trace()?),
         );
+
         fs::create_dir_all(&self.output)?;
         fs::write(self.output.join("spans.md"), &out)?;
         println!("{out}\nwritten to {}", self.output.display());

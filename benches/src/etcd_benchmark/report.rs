@@ -71,6 +71,7 @@ fn row(rounds: &[&Outcome]) -> String {
         let etcd = spread(&|it| figure(it.etcd)).median;
         format!("{catena:.digits$} / {etcd:.digits$}")
     };
+
     let Outcome { layout, case, .. } = rounds[0];
     let ratio = spread(&|it| it.catena.cpu_us / it.etcd.cpu_us);
     let members = match layout {
@@ -79,6 +80,7 @@ fn row(rounds: &[&Outcome]) -> String {
         Layout::Single => "1",
         Layout::Sled => "1, on sled",
     };
+
     let goal = match (layout, case.is_put, case.clients) {
         (Layout::Sled, ..) => 0.5,
         (_, true, 1000) => 0.33,

@@ -130,14 +130,17 @@ impl Testbed {
         if (system, layout) == (System::Catena, Layout::Sled) {
             setup = setup.flags(&["--storage-engine=sled"]);
         }
+
         let mut connect = Vec::new();
         if layout == Layout::Secured {
             let certificates = framework::Security::new(&[])?;
             connect.extend(certificates.client_flags()?);
             setup.security = Some(certificates.into());
         }
+
         let cluster = Cluster::start(setup).await?;
         connect.push(format!("--endpoints={}", cluster.endpoints()));
+
         let etcdctl = Tool::new(Release::V37.programs()?.etcdctl);
         let etcdctl = connect
             .iter()
@@ -149,6 +152,7 @@ impl Testbed {
             }
             connect.push("--user=writer:secret".to_owned());
         }
+
         let pids: Option<Vec<_>> = cluster.members.iter().map(|member| member.pid()).collect();
         Ok(Self {
             servers: Servers::new(pids.context("a member is not running")?),
@@ -175,12 +179,14 @@ impl Testbed {
             format!("--conns={}", connections(case.clients)),
             format!("--total={requests}"),
         ]);
+
         match case.is_put {
             true => command
                 .args(["put", "--sequential-keys", "--key-space-size=10000"])
                 .arg(format!("--val-size={VALUE_BYTES}")),
             false => command.args(["range", KEY, "--consistency=l"]),
         };
+
         let before = self.servers.sample()?;
         let output = command.output().context("the tool cannot be run")?;
         let used = before.until(&self.servers.sample()?).servers;

@@ -75,6 +75,7 @@ pub(super) fn ab_run(
             round + 1,
             experiment.sizes.rounds
         ));
+
         let mut order = [Variant::Without, Variant::With];
         order.rotate_left(round % 2);
         for state in order {
@@ -85,6 +86,7 @@ pub(super) fn ab_run(
             }
         }
     }
+
     cost::record(experiment, "put", &without);
     let what = format!("put with {what}, relative to none");
     cost::ratios(experiment, &what, &with, &without, Some(GOAL));

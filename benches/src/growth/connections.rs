@@ -16,12 +16,14 @@ use crate::load::Idle;
 pub(super) fn run(experiment: &mut Experiment<'_>) -> Result<()> {
     let count = experiment.sizes.connections;
     allow_connections(count)?;
+
     let mut members = [
         MeasuredMember::start(experiment)?,
         MeasuredMember::start(experiment)?,
     ];
     let title = format!("{} idle connections", grouped(count));
     experiment.progress(&title);
+
     let MeasuredMember {
         addresses, servers, ..
     } = &members[Variant::With as usize];
@@ -29,6 +31,7 @@ pub(super) fn run(experiment: &mut Experiment<'_>) -> Result<()> {
     let mut idle = Idle::connections(addresses, count)?;
     let each = start.elapsed().as_secs_f64() * 1e6 / count as f64;
     servers.wait_until_idle()?;
+
     let memory = servers.rss_bytes()?.saturating_sub(before) as f64 / count as f64;
     experiment.record("time to open a connection", "µs", each);
     experiment.record("RSS per idle connection", "KiB", kib(memory));

@@ -44,6 +44,7 @@ struct Store {
 pub(super) fn run(experiment: &mut Experiment<'_>) -> Result<()> {
     let counts = experiment.sizes.keys.clone();
     ensure_disk_space(counts.iter().sum::<usize>() as u64 * DISK_BYTES)?;
+
     let stores = counts.into_iter().map(|count| write(experiment, count));
     let mut stores = stores.collect::<Result<Vec<_>>>()?;
     let length = experiment.sizes.length();
@@ -60,11 +61,13 @@ pub(super) fn run(experiment: &mut Experiment<'_>) -> Result<()> {
             store.costs.push(cost?);
         }
     }
+
     stores.sort_by_key(|store| store.count);
     for store in &stores {
         let what = format!("put, {} keys", grouped(store.count));
         cost::record(experiment, &what, &store.costs);
     }
+
     let (least, most) = stores
         .first()
         .zip(stores.last())
@@ -74,6 +77,7 @@ pub(super) fn run(experiment: &mut Experiment<'_>) -> Result<()> {
         grouped(most.count),
         grouped(least.count)
     );
+
     cost::ratios(
         experiment,
         &what,
@@ -91,6 +95,7 @@ fn write(experiment: &mut Experiment<'_>, count: usize) -> Result<Store> {
     let cluster = experiment.start(1, &[])?;
     let (addresses, servers) = endpoints(&cluster.members[0])?;
     servers.wait_until_idle()?;
+
     let (empty, empty_anonymous) = (servers.rss_bytes()?, servers.anonymous_bytes()?);
     let keys = Keys {
         prefix: "growth/",
@@ -100,10 +105,12 @@ fn write(experiment: &mut Experiment<'_>, count: usize) -> Result<Store> {
     let load = Load::closed(WRITING_CLIENTS.min(txns as usize), Stop::Answers(txns));
     let written = cost::check_no_errors(load.run(&mut writing, &addresses, &servers)?)?;
     servers.wait_until_idle()?;
+
     let (rss, anonymous) = (servers.rss_bytes()?, servers.anonymous_bytes()?);
     let rate = count as f64 / written.used.time.as_secs_f64();
     experiment.record(&format!("{title} keys: write rate"), "keys/s", rate);
     experiment.record(&format!("{title} keys: RSS"), "MiB", mib(rss));
+
     // With fewer keys, the memory that does not depend on their number would dominate.
     if Some(&count) == experiment.sizes.keys.iter().max() {
         let each = |bytes: u64, excluded: u64| bytes.saturating_sub(excluded) as f64 / count as f64;
@@ -129,6 +136,7 @@ fn write(experiment: &mut Experiment<'_>, count: usize) -> Result<Store> {
             ));
         }
     }
+
     Ok(Store {
         count,
         _cluster: cluster,

@@ -39,12 +39,14 @@ pub(super) fn run(experiment: &mut Experiment<'_>) -> Result<()> {
     let bytes = experiment.sizes.log_mib << 20;
     // Space for the log and for the engine, which copies pages on write.
     ensure_disk_space(bytes * 3)?;
+
     start_again(experiment, "purged by default", &[ROOM_FLAG], bytes)?;
     if experiment.system() == System::Catena || experiment.sizes.short {
         start_again(experiment, "kept by flags", &KEEP_FLAGS, bytes)?;
     } else {
         experiment.remark("not measured with a log kept by flags: this system reads the whole log into memory when it starts");
     }
+
     experiment.remark(format!(
         "{} MiB of values of 16 KiB are written to 1,000 keys; the log is purged by default or kept by flags ({}; Catena purges it at 256 MiB regardless); the kernel's page cache for the data directory is dropped before the start",
         bytes >> 20,

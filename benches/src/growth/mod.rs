@@ -142,6 +142,7 @@ impl<'a> Experiment<'a> {
             figures: Vec::new(),
             remarks: Vec::new(),
         };
+
         let run = match growth {
             Growth::Keys => keys::run(&mut experiment),
             Growth::Watchers => watchers::run(&mut experiment),
@@ -151,6 +152,7 @@ impl<'a> Experiment<'a> {
             Growth::Log => log::run(&mut experiment),
             Growth::CatchUp => catch_up::run(&mut experiment),
         };
+
         run.with_context(|| format!("{growth:?} of {}", contender.system.title()))?;
         Ok(Run {
             growth,

@@ -134,16 +134,19 @@ fn section(growth: Growth, runs: &[&Run]) -> String {
             machine.fdatasync_us,
             run.minutes,
         );
+
         for remark in &run.remarks {
             out += &format!("  - {remark}\n");
         }
     }
+
     let titles: Vec<_> = runs.iter().map(|run| run.system.title()).collect();
     out += &format!(
         "\n| figure | unit | goal | {} | ratio |\n| --- | --- | --- |{} --: |\n",
         titles.join(" | "),
         " --: |".repeat(runs.len())
     );
+
     let mut done: Vec<&str> = Vec::new();
     for figure in runs.iter().flat_map(|run| &run.figures) {
         if !done.contains(&figure.what.as_str()) {
@@ -169,10 +172,12 @@ fn line(figure: &Figure, runs: &[&Run]) -> String {
         let missed = catena.is_some_and(|catena| !goal.is_met(catena.median));
         format!("{goal}{}", if missed { ", **missed**" } else { "" })
     });
+
     let values = runs
         .iter()
         .map(|run| find(run).map_or_else(String::new, shown));
     let values: Vec<_> = values.collect();
+
     let ratio = catena
         .zip(of(System::Etcd37))
         .filter(|(_, etcd)| etcd.median > 0.0);
@@ -249,6 +254,7 @@ mod tests {
             },
             goal,
         };
+
         Run {
             growth: Growth::Keys,
             system,

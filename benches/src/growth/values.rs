@@ -26,9 +26,11 @@ pub(super) fn run(experiment: &mut Experiment<'_>) -> Result<()> {
     let count = experiment.sizes.values;
     // Space for the log and for the engine, which copies pages on write.
     ensure_disk_space(count * 4 * DATASET.value_bytes as u64)?;
+
     let cluster = experiment.start(1, &[])?;
     let (addresses, servers) = endpoints(&cluster.members[0])?;
     DATASET.write(&addresses, &servers)?;
+
     for (op, what) in [(Op::Put, "put of 1 MiB"), (Op::Get, "get of 1 MiB")] {
         servers.wait_until_idle()?;
         experiment.progress(what);
@@ -41,6 +43,7 @@ pub(super) fn run(experiment: &mut Experiment<'_>) -> Result<()> {
         let peak = mib(servers.peak_bytes()?);
         experiment.record(&format!("{what}: RSS peak"), "MiB", peak);
     }
+
     experiment.remark(format!("{CLIENTS} clients, {count} requests of each kind"));
     Ok(())
 }

@@ -25,14 +25,17 @@ pub(super) fn run(experiment: &mut Experiment<'_>) -> Result<()> {
     let cluster = experiment.start(1, &[])?;
     let (addresses, servers) = endpoints(&cluster.members[0])?;
     DATASET.write(&addresses, &servers)?;
+
     let mut puts = Op::Put.workload(&DATASET, 1, &addresses, &servers)?;
     let length = experiment.sizes.length();
     // The first puts allocate memory that must not be attributed to the watchers.
     Cost::measure(length, &mut *puts, &addresses, &servers)?;
+
     let keys = Keys {
         prefix: "idle/",
         count,
     };
+
     let mut memory = Vec::new();
     let title = format!("{} idle watchers", grouped(count));
     ab_run(experiment, &title, |_, state| {
@@ -46,10 +49,12 @@ pub(super) fn run(experiment: &mut Experiment<'_>) -> Result<()> {
                 (servers.rss_bytes()?.saturating_sub(before)) as f64 / count as f64
             ));
         }
+
         let cost = Cost::measure(length, &mut *puts, &addresses, &servers)?;
         idle.as_mut().map_or(Ok(()), Idle::check)?;
         Ok(cost)
     })?;
+
     // Later rounds reuse memory from the first one.
     memory.truncate(1);
     experiment.spread("RSS per idle watcher", "KiB", memory, None);

@@ -113,6 +113,7 @@ pub(super) async fn beside_puts<T>(
         let _may_time_out = client.put("probe", "value").await;
         began.elapsed()
     };
+
     let (mut work, mut ticks) = (pin!(work), interval(PUT_INTERVAL));
     let (mut puts, mut latencies) = (FuturesUnordered::new(), Histogram::default());
     let result = loop {
@@ -122,6 +123,7 @@ pub(super) async fn beside_puts<T>(
             Some(latency) = puts.next() => latencies.record(latency),
         }
     };
+
     while let Some(latency) = puts.next().await {
         latencies.record(latency);
     }

@@ -77,6 +77,7 @@ pub(super) fn run(
         busy: false,
         has_message: false,
     };
+
     let mut driver = Driver {
         load,
         workload,
@@ -96,6 +97,7 @@ pub(super) fn run(
         sent: 0,
         answers: 0,
     };
+
     driver.begin()?;
     driver.run()
 }
@@ -106,9 +108,11 @@ impl Driver<'_> {
         if self.load.warm_up.is_zero() {
             self.first = Some(self.servers.sample()?);
         }
+
         for (index, connection) in self.connection_set.connections.iter_mut().enumerate() {
             self.workload.begin(index, connection);
         }
+
         let now = Instant::now();
         match self.load.pace {
             Pace::Closed => (0..self.clients.len()).for_each(|client| self.send_next(client, now)),
@@ -117,6 +121,7 @@ impl Driver<'_> {
                 self.next_due = Some(now);
             }
         }
+
         for connection in &mut self.connection_set.connections {
             connection.flush()?;
         }
@@ -133,10 +138,12 @@ impl Driver<'_> {
             if self.is_over(now) {
                 return self.finish();
             }
+
             let silent = now - self.last_response;
             ensure!(silent < RESPONSE_TIMEOUT, "no response for {silent:?}");
             self.send_due_requests(now)?;
             self.connection_set.wait(self.wake_at(), &mut ready)?;
+
             for connection in &ready {
                 self.serve(*connection)?;
             }
@@ -166,6 +173,7 @@ impl Driver<'_> {
         let Pace::Open { per_sec } = self.load.pace else {
             return Ok(());
         };
+
         let apart = Duration::from_secs_f64(1.0 / per_sec);
         while let Some(due) = self.next_due.filter(|due| *due <= now) {
             self.next_due = Some(due + apart);
@@ -237,6 +245,7 @@ impl Driver<'_> {
                 }
             }
         });
+
         received.with_context(|| format!("connection {connection}"))?;
         let now = Instant::now();
         self.last_response = now;
@@ -253,12 +262,14 @@ impl Driver<'_> {
             return;
         }
         state.busy = false;
+
         let succeeded = state.has_message && self.workload.accept(client);
         self.answers += 1;
         if self.first.is_some() {
             self.latencies.record(now - state.due);
             self.errors += u64::from(!succeeded);
         }
+
         match self.load.pace {
             Pace::Closed => self.send_next(client, now),
             Pace::Open { .. } => match self.waiting.pop_front() {
@@ -280,6 +291,7 @@ impl Driver<'_> {
             waited < RESPONSE_TIMEOUT,
             "a request has been waiting for {waited:?}"
         );
+
         let answers = self.latencies.len();
         if self.load.pace != Pace::Closed {
             let asked = self.clients.iter().filter(|client| client.busy);
@@ -288,6 +300,7 @@ impl Driver<'_> {
                     .record(last.at.saturating_duration_since(*due));
             }
         }
+
         Ok(Outcome {
             answers,
             errors: self.errors,

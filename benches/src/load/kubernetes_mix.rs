@@ -41,6 +41,7 @@ impl KubernetesMix {
             limit: PAGE_KEYS,
             ..Default::default()
         };
+
         let grant = pb::LeaseGrantRequest {
             ttl: LEASE_TTL_SECS,
             id: 0,

@@ -205,6 +205,7 @@ impl<'a> Iterator for Fields<'a> {
         if !self.0.has_remaining() {
             return None;
         }
+
         let key = encoding::decode_varint(&mut self.0).ok()?;
         let number = encoding::decode_varint(&mut self.0).ok()?;
         let value = match key & 7 {

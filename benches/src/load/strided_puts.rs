@@ -126,6 +126,7 @@ mod tests {
     fn transactions_put_all_keys_without_duplicates() {
         let (mut writing, txns) = StridedPuts::writing(KEYS, 256);
         assert_eq!(txns, 13);
+
         let mut found = BTreeSet::new();
         for _ in 0..txns {
             writing.turn();

@@ -157,6 +157,7 @@ mod tests {
             };
             Event::new(catena_api::EventType::Put, &kv.encode(), None)
         };
+
         let response = pb::WatchResponse {
             header: Some(pb::ResponseHeader::default()),
             watch_id: 3,

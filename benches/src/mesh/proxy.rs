@@ -42,6 +42,7 @@ pub(super) async fn run(
     let clusters = calls
         .iter()
         .flat_map(|it| [format!("{it}|http"), format!("{it}|grpc")]);
+
     let routes = calls.iter().cloned().chain(["_inbound".to_owned()]);
     let types: [(&str, Vec<String>); 5] = [
         (CLUSTERS, Vec::new()),
@@ -53,16 +54,19 @@ pub(super) async fn run(
         (LISTENERS, Vec::new()),
         (ROUTES, routes.collect()),
     ];
+
     let request = |index: usize| DiscoveryRequest {
         type_url: types[index].0.to_owned(),
         resource_names: types[index].1.clone(),
         ..DiscoveryRequest::default()
     };
+
     let (requests, stream) = mpsc::channel(types.len());
     let node = Some(node(&calls));
     requests
         .send(DiscoveryRequest { node, ..request(0) })
         .await?;
+
     let mut client = AggregatedDiscoveryServiceClient::new(channel);
     let responses = client.stream_aggregated_resources(ReceiverStream::new(stream));
     let (mut responses, mut versions) =
@@ -71,10 +75,12 @@ pub(super) async fn run(
         let Some(index) = types.iter().position(|it| it.0 == response.type_url) else {
             bail!("{} was not requested", response.type_url);
         };
+
         let before = std::mem::replace(&mut versions[index], response.version_info.clone());
         if before != response.version_info {
             arrivals.send((types[index].0, Instant::now())).await?;
         }
+
         let acknowledgement = DiscoveryRequest {
             version_info: response.version_info,
             response_nonce: response.nonce,
@@ -99,6 +105,7 @@ fn node(calls: &[String]) -> Node {
         field("listen", Kind::StringValue("127.0.0.1:15000".to_owned())),
         field("calls", Kind::StructValue(calls)),
     ];
+
     Node {
         user_agent_name: "envoy".to_owned(),
         metadata: Some(Struct {

@@ -70,6 +70,7 @@ impl Testbed {
             .env("CATENA_CONFIG_KEY", &Keyring::generate())
             .env("TMPDIR", &dir.path().to_string_lossy())
             .spawn(&["run", "mesh", "--log-level=warn"])?;
+
         let token_file = dir.path().join("token");
         let (sender, arrivals) = mpsc::channel(8 * INSTANCES * services);
         let mut testbed = Self {
@@ -81,6 +82,7 @@ impl Testbed {
             arrivals,
             _processes: (process, store, dir),
         };
+
         for service in 0..services {
             for index in 0..INSTANCES {
                 testbed.add_instance(service, index).await?;
@@ -88,6 +90,7 @@ impl Testbed {
         }
         testbed.publish_weights().await?;
         testbed.publish_rules().await?;
+
         for service in 0..services {
             let member = testbed.join(service, &token_file).await?;
             let following = (1..CALLS).map(|step| 1 + (service + step) % (services - 1));
@@ -97,6 +100,7 @@ impl Testbed {
                 testbed.proxies.spawn(proxy);
             }
         }
+
         testbed.last_arrival(ROUTES, INSTANCES * services).await?;
         Ok(testbed)
     }

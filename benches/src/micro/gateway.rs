@@ -28,6 +28,7 @@ pub(super) fn gateway(times: u64, needs_token: bool) -> Result<(u64, Duration)> 
         outputs: vec![Output::File("/dev/null".into())],
         ..LogConfig::default()
     });
+
     let runtime = runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -42,6 +43,7 @@ pub(super) fn gateway(times: u64, needs_token: bool) -> Result<(u64, Duration)> 
             }
             false => (None, None),
         };
+
         let app = App::with_store(kv, Settings::new("gateway"))?;
         let features = LiveFeatures::new(&app);
         let users = UserClient::remote(app.grpc_client("user")?);

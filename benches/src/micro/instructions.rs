@@ -30,12 +30,14 @@ pub(crate) fn instructions(component: Component) -> Result<Option<f64>> {
         .args(["micro", "--only", name.get_name()])
         .args(["--times", &TIMES.to_string()])
         .stdin(Stdio::null());
+
     let output = match valgrind.output() {
         Ok(output) => output,
         Err(_) => return Ok(None),
     };
     let report = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "valgrind failed:\n{report}");
+
     let times: u64 = String::from_utf8(output.stdout)?.trim().parse()?;
     let counted = counted(&report).context("valgrind printed no instruction count")?;
     Ok(Some(counted as f64 / times as f64))

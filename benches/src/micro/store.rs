@@ -98,6 +98,7 @@ pub(super) fn apply(times: u64, watchers: usize) -> Result<(u64, Duration)> {
     for watcher in 0..watchers {
         create_watcher(&mut stream, format!("other/{watcher}").into());
     }
+
     let puts = puts(keys);
     let mut batches = puts.chunks_exact(BATCH).cycle();
     let (mut done, mut taken) = (0, Duration::ZERO);
@@ -137,6 +138,7 @@ pub(super) fn range(times: u64) -> Result<(u64, Duration)> {
         .shuffled()
         .into_iter()
         .filter(|index| index + MANY < keys.count);
+
     let starts: Vec<_> = starts.collect();
     let mut requests = starts
         .iter()
@@ -147,6 +149,7 @@ pub(super) fn range(times: u64) -> Result<(u64, Duration)> {
             range_end: keys.key(index + MANY),
             ..Default::default()
         });
+
     let taken = measured(&mut || {
         for request in requests.by_ref() {
             black_box(reader.range(&request)?);
@@ -163,6 +166,7 @@ pub(super) fn event(times: u64) -> Result<(u64, Duration)> {
     for _ in 0..MANY {
         create_watcher(&mut stream, key.key(0));
     }
+
     let (mut events, mut taken) = (0, Duration::ZERO);
     while events < times {
         fixture.apply(puts(key))?;

@@ -80,6 +80,7 @@ async fn log(dir: &Path, entries: usize, bytes: usize) -> Result<(f64, usize)> {
         ..Options::default()
     };
     let (wal, _) = Wal::open(&Runtime::system(), dir, options)?;
+
     let data = value(bytes);
     let (start, mut batches) = (Instant::now(), 0);
     while start.elapsed() < LENGTH {
@@ -87,6 +88,7 @@ async fn log(dir: &Path, entries: usize, bytes: usize) -> Result<(f64, usize)> {
         wal.write(batch(first, entries, &data)).await?;
         batches += 1;
     }
+
     let rate = batches as f64 / start.elapsed().as_secs_f64();
     let written = written.0.load(Ordering::Relaxed);
     wal.close().await;
@@ -104,6 +106,7 @@ fn batch(first: u64, entries: usize, data: &Bytes) -> Vec<Record> {
 /// Measures the time to open a log of 1 GiB with entries of 1 KiB.
 pub(crate) async fn reopen() -> Result<Duration> {
     const ENTRIES: usize = 1024;
+
     let dir = tempfile::tempdir()?;
     let runtime = Runtime::system();
     let (wal, _) = Wal::open(&runtime, dir.path(), Options::default())?;
@@ -113,6 +116,7 @@ pub(crate) async fn reopen() -> Result<Duration> {
             .await?;
     }
     wal.close().await;
+
     let start = Instant::now();
     let (wal, _) = Wal::open(&runtime, dir.path(), Options::default())?;
     let taken = start.elapsed();

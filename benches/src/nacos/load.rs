@@ -82,6 +82,7 @@ pub(super) async fn measure(
         };
         clients.spawn(client.run(address));
     }
+
     // Returns the elapsed time, and the server's CPU time until a little later.
     let mut run = async |step| -> Result<(Duration, Duration)> {
         let before = server.sample()?;
@@ -97,6 +98,7 @@ pub(super) async fn measure(
         Ok((elapsed, before.until(&server.sample()?).servers))
     };
     run(Step::Connect).await?;
+
     let micros = |time: Duration, count: u32| time.as_secs_f64() * 1e6 / f64::from(count);
     let (_, cpu) = run(Step::Register).await?;
     let mut figures = vec![(
@@ -104,11 +106,13 @@ pub(super) async fn measure(
         micros(cpu, size.instances()),
     )];
     run(Step::WarmUp).await?;
+
     let (_, cpu) = run(Step::Query).await?;
     figures.push((
         "CPU time to query a service, µs",
         micros(cpu, QUERIES.into()),
     ));
+
     if size.documents > 0 {
         let (_, cpu) = run(Step::PublishDocuments).await?;
         figures.push((
@@ -122,11 +126,13 @@ pub(super) async fn measure(
         ));
     }
     run(Step::Subscribe).await?;
+
     let mut pushes = Vec::new();
     for port in 1..=CHANGES {
         pushes.push(run(Step::Change(port)).await?.0);
     }
     pushes.sort_unstable();
+
     let push = pushes[pushes.len() / 2];
     figures.push((
         "from a change to the last subscriber, ms",
@@ -150,6 +156,7 @@ impl Client {
         let mut client =
             NacosClient::connect_unconfirmed(address, json!({"source": "sdk", "module": "naming"}))
                 .await?;
+
         // The port in the last push that was reported.
         let mut known = 0;
         loop {
@@ -175,6 +182,7 @@ impl Client {
             documents,
         } = self.size;
         let service = |offset| format!("service-{}", (self.number + offset) % connections);
+
         // The numbers of this client's requests, if all clients share `total` requests.
         let share = |total| (self.number..total).step_by(connections.into());
         match step {

@@ -79,6 +79,7 @@ impl Programs {
                 .env("RNACOS_DATA_DIR", data)
                 .spawn::<&str>(&[])?,
         };
+
         eventually("the server takes a document", START_TIMEOUT, async || {
             let client = NacosClient::connect_unconfirmed(GRPC, json!({})).await?;
             let document = json!({"tenant": "", "group": "A", "dataId": "a", "content": "a", "additionMap": {}});

@@ -51,12 +51,14 @@ impl Chain {
                 urls.push(url);
             }
         }
+
         let (up, mut databases) = (Up::start(program, &flags).await?, Vec::new());
         if !uses_postgres {
             urls.extend(
                 DATABASES.map(|(_, file)| format!("sqlite:{}/{file}.db", up.dir.path().display())),
             );
         }
+
         for url in urls {
             databases.push(Database::open(&url, &Tables::new("benches", &[])).await?);
         }
@@ -78,15 +80,18 @@ impl Chain {
             let response = self.up.order(number, self.up.gateway(number));
             requests.spawn(async move { (response.await, start_ms + delay.as_millis() as i64) });
         }
+
         let mut due_ms = HashMap::new();
         for (response, due) in requests.join_all().await {
             due_ms.insert(response?, due);
         }
+
         let (services, queue) = self.databases.split_at(4);
         let (outbox, barrier) = (
             rows(services, "catena_outbox").await?,
             rows(services, "catena_barrier").await?,
         );
+
         let queue = rows(queue, "catena_queue_messages").await?;
         let (mut latencies, mut end_ms) = (Histogram::default(), start_ms);
         for (id, time) in self.confirmations(&numbers).await? {
@@ -95,6 +100,7 @@ impl Chain {
             ));
             end_ms = end_ms.max(time);
         }
+
         let (used, count) = (before.until(&members.sample()?), numbers.len() as f64);
         let status = self
             .up

@@ -16,6 +16,7 @@ pub(crate) async fn queue_rate() -> Result<f64> {
         .await
         .map_err(anyhow::Error::msg)?;
     let mut subscription = queue.subscribe("bench", "bench").await?;
+
     let start = Instant::now();
     let publish = async {
         for first in (0..MESSAGES).step_by(BATCH) {
@@ -25,6 +26,7 @@ pub(crate) async fn queue_rate() -> Result<f64> {
         }
         anyhow::Ok(())
     };
+
     let consume = async {
         let mut received = 0;
         while received < MESSAGES {
@@ -34,6 +36,7 @@ pub(crate) async fn queue_rate() -> Result<f64> {
         Ok(())
     };
     tokio::try_join!(publish, consume)?;
+
     let rate = MESSAGES as f64 / start.elapsed().as_secs_f64();
     queue.close().await;
     Ok(rate)

@@ -50,6 +50,7 @@ pub(super) fn catena(site: Site<'_>) -> Value {
         }
         _ => json!({"path": "/api/{*rest}", "service": HTTP_SERVICE}),
     };
+
     let mut gateway = json!({"routes": [route]});
     if case.has_token() {
         // No client reaches this limit.
@@ -85,6 +86,7 @@ pub(super) fn nginx(site: Site<'_>) -> String {
     } else {
         ""
     };
+
     let (module, pass) = match case {
         Case::File => ("proxy", "root .;"),
         Case::Grpc => ("grpc", "grpc_pass grpc://service;"),
@@ -96,6 +98,7 @@ pub(super) fn nginx(site: Site<'_>) -> String {
             proxy_buffers 16 16k;",
         ),
     };
+
     let http = format!(
         "upstream service {{
             {servers}
@@ -146,6 +149,7 @@ pub(super) fn haproxy(site: Site<'_>) -> String {
         threads,
         ..
     } = site;
+
     let certificate = site.directory.join(CERTIFICATE_FILE);
     let tls = format!("ssl crt '{}' alpn h2,http/1.1", certificate.display());
     let (scheme, client, server) = match case {
@@ -153,6 +157,7 @@ pub(super) fn haproxy(site: Site<'_>) -> String {
         _ if case.has_tls() => ("https", tls.as_str(), ""),
         _ => ("http", "", ""),
     };
+
     let servers = lines(site.upstreams, |address| {
         format!("server port-{} {address} {server}", address.port())
     });
@@ -188,6 +193,7 @@ pub(super) fn envoy(site: Site<'_>) -> Value {
             "http_filters": [{"name": "router", "typed_config": router}],
         }),
     );
+
     let mut chain = json!({"filters": [{"name": "http", "typed_config": manager}]});
     if site.case.has_tls() {
         let file = |name| json!({"filename": site.directory.join(name)});
@@ -200,6 +206,7 @@ pub(super) fn envoy(site: Site<'_>) -> Value {
         );
         chain["transport_socket"] = json!({"name": "tls", "typed_config": tls});
     }
+
     json!({"static_resources": {
         "listeners": [{"address": envoy_address(site.listen), "filter_chains": [chain]}],
         "clusters": [envoy_cluster(site)],

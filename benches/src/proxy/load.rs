@@ -34,10 +34,12 @@ pub(super) fn run(target: &Target, seconds: u32) -> Result<Summary> {
     // Both programs have these flags.
     command.args(["-t", "1", "-c", &CONNECTIONS.to_string()]);
     command.args(["--duration", &format!("{seconds}s")]);
+
     for (name, value) in target.headers() {
         command.args(["-H", &format!("{name}: {value}")]);
     }
     command.arg(target.url());
+
     let summary = match target.case.has_http2() {
         true => h2load(&mut command, target.case, seconds)?,
         false => {
@@ -87,6 +89,7 @@ fn output(command: &mut Command, seconds: u32) -> Result<String> {
 pub(super) fn parse_wrk(output: &str) -> Result<Summary> {
     let has_errors = output.contains("Non-2xx") || output.contains("Socket errors");
     ensure!(!has_errors, "requests have failed:\n{output}");
+
     let p99 = output.lines().map(str::trim);
     let p99 = p99.filter_map(|line| line.strip_prefix("99%")).next_back();
     let p99 = p99.with_context(|| format!("no p99 in:\n{output}"))?.trim();
@@ -97,6 +100,7 @@ pub(super) fn parse_wrk(output: &str) -> Result<Summary> {
         "s" => 1e3,
         _ => bail!("unknown unit in the latency {p99}"),
     };
+
     Ok(Summary {
         requests: number_before(output, " requests in")?,
         requests_per_sec: number_before(output, "\nTransfer/sec")?,
@@ -112,17 +116,20 @@ pub(super) fn parse_h2load(output: &str, log: &str, body_bytes_min: u64) -> Resu
     let requests: u64 = number_before(output, " succeeded,")?;
     let failed: u64 = number_before(output, " failed,")?;
     ensure!(failed == 0, "requests have failed:\n{output}");
+
     let body_bytes: u64 = number_before(output, ") data")?;
     ensure!(
         body_bytes >= requests * body_bytes_min,
         "responses have no message:\n{output}"
     );
+
     let mut latencies = Histogram::default();
     for line in log.lines() {
         let micros = line.split('\t').nth(2).and_then(|text| text.parse().ok());
         let micros = micros.with_context(|| format!("no duration in h2load's log: {line}"))?;
         latencies.record(Duration::from_micros(micros));
     }
+
     Ok(Summary {
         requests,
         requests_per_sec: number_before(output, " req/s,")?,

@@ -67,6 +67,7 @@ pub(crate) fn measure(
     for &proxy in proxies {
         running.push(prepare(testbed, case, proxy, plan).context(proxy.title())?);
     }
+
     for number in 1..=plan.rounds {
         for (daemon, target, outcome) in &mut running {
             let title = outcome.proxy.title();
@@ -81,6 +82,7 @@ pub(crate) fn measure(
         // Each round has another order, so that no proxy always follows the same one.
         running.reverse();
     }
+
     let mut outcomes: Vec<_> = running.into_iter().map(|(.., outcome)| outcome).collect();
     outcomes.sort_by_key(|outcome| outcome.proxy);
     if proxies.contains(&Proxy::Traced) {
@@ -105,6 +107,7 @@ fn prepare(
     let (daemon, target) = testbed.start_proxy(proxy, case)?;
     // After a load, the proxy would have free memory to put the connections in.
     let idle_connection_bytes = idle_connection_bytes(&daemon, &target)?;
+
     load::run(&target, plan.short_seconds())?;
     println!(
         "{}: {} is {}",
@@ -112,6 +115,7 @@ fn prepare(
         proxy.title(),
         daemon.servers()
     );
+
     let outcome = Outcome {
         case,
         proxy,

@@ -66,12 +66,15 @@ impl Programs {
             programs.missing.push(missing.to_owned());
         }
         programs.counting_catena = counting_catena;
+
         let version = version(catena, "version")?;
         programs.versions.push(format!("Catena {version}"));
+
         let (own, peers) = Proxy::value_variants().split_at(2);
         programs
             .proxies
             .extend(own.iter().map(|proxy| (*proxy, catena.to_owned())));
+
         for &proxy in peers {
             let is_needed = |case: &Case| {
                 upstream(*case) == proxy
@@ -83,6 +86,7 @@ impl Programs {
                 programs.proxies.insert(proxy, path);
             }
         }
+
         for (name, package) in [("wrk", "wrk"), ("h2load", "nghttp2-client")] {
             let found = find_installed(name, package, "--version");
             if programs.record(name, found).is_some() {

@@ -92,6 +92,7 @@ fn result_row(outcomes: &[Outcome], outcome: &Outcome) -> String {
         let spread = Spread::of(outcome.rounds.iter().map(figure).collect());
         spread.expect("there are rounds").median
     };
+
     let ratio = ratio(outcomes, outcome.case, outcome.proxy);
     let ratio = ratio.filter(|_| outcome.proxy != Proxy::Catena);
     let allocations = outcome.allocations.map(|count| format!("{count:.1}"));

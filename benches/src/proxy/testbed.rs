@@ -47,6 +47,7 @@ impl<'a> Testbed<'a> {
     pub(crate) fn start(programs: &'a Programs) -> Result<Self> {
         // HAProxy requires two files for each connection, and some more.
         allow_files(3 * CONNECTIONS_MAX as u64)?;
+
         let catena = programs.of(Proxy::Catena).map(Path::to_owned);
         let store = System::Catena.start_cluster(1, catena, &[]);
         let mut testbed = Self {
@@ -58,12 +59,15 @@ impl<'a> Testbed<'a> {
             store: Runtime::new()?.block_on(store)?,
             directory: tempfile::tempdir()?,
         };
+
         let certified = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
         testbed.write(CERTIFICATE_FILE, certified.cert.pem())?;
         testbed.write(KEY_FILE, certified.signing_key.serialize_pem())?;
+
         let large: Vec<u8> = (0..LARGE_BYTES).map(|_| rand::random()).collect();
         testbed.write(LARGE_FILE, large)?;
         testbed.write(&Case::File.path()[1..], SMALL_BODY)?;
+
         let auth = testbed.file(AUTH_FILE).display().to_string();
         testbed.ctl(&["auth", "init", &auth], "")?;
         let token = ["auth", "token", "client", "--ttl", "24h", "--auth", &auth];
@@ -80,6 +84,7 @@ impl<'a> Testbed<'a> {
             "--collector-database=sqlite:{}",
             self.file("traces.db").display()
         ));
+
         let mut commands = vec![collector];
         if self.programs.of(Proxy::Nginx).is_some() {
             let config = config::upstream(&self.http_upstreams);
@@ -88,6 +93,7 @@ impl<'a> Testbed<'a> {
                 commands.push(self.register(HTTP_SERVICE, &format!("http://{address}"))?);
             }
         }
+
         if let Some(program) = self.programs.of(Proxy::GrpcGateway) {
             for address in &self.grpc_upstreams {
                 let mut service = Command::new(program);
@@ -96,6 +102,7 @@ impl<'a> Testbed<'a> {
                 commands.push(self.register(GRPC_SERVICE, &format!("grpc://{address}"))?);
             }
         }
+
         let start = |command| Daemon::start(command, self.directory.path());
         commands.iter_mut().map(start).collect()
     }
@@ -110,11 +117,13 @@ impl<'a> Testbed<'a> {
             if self.programs.of(program).is_none() {
                 continue;
             }
+
             let all_up = async || {
                 let table = self.ctl(&["svc", "ls", service], "").ok()?;
                 let up = table.split([' ', ',']).filter(|word| *word == "up");
                 (up.count() == instances).then_some(())
             };
+
             let what = format!("the instances of {service} are up");
             let waited = Runtime::new()?.block_on(wait_until(&what, START_TIMEOUT, all_up));
             waited.with_context(|| {
@@ -211,6 +220,7 @@ impl<'a> Testbed<'a> {
         if site.case == Case::File {
             command.arg("--gateway-folders").arg(site.directory);
         }
+
         if site.case == Case::Logged {
             command.args([
                 "--gateway-access-log-format=combined",
@@ -218,6 +228,7 @@ impl<'a> Testbed<'a> {
             ]);
             command.arg(self.file("catena-access.log"));
         }
+
         if site.case.has_tls() {
             let certificate = self.file(CERTIFICATE_FILE);
             command.arg("--gateway-tls-cert").arg(certificate);

@@ -23,6 +23,7 @@ pub(crate) fn markdown(results: &Results) -> String {
             out += &absolutes(results, &rows);
         }
     }
+
     if !open.is_empty() {
         out += "\n## Open loop, 1 member\n";
         out += &offered(results, &open);
@@ -118,6 +119,7 @@ fn offered(results: &Results, rows: &[Row]) -> String {
     titles.extend(["p50 ratio", "p99 ratio", "CPU ratio"].map(str::to_owned));
     let systems = systems(results);
     titles.extend(systems.iter().map(|system| system.title().to_owned()));
+
     let mut out = head_of_table(&["p50 / p99 ms"], &titles);
     for line in rows {
         let ratio = |metric| {
@@ -131,12 +133,14 @@ fn offered(results: &Results, rows: &[Row]) -> String {
                 format!("{:.2} / {:.2}", p50.median / 1e3, p99.median / 1e3)
             })
         };
+
         let rate = format!("{:.0}", line.offered_per_sec.unwrap_or_default());
         let ratios = [Metric::P50, Metric::P99, Metric::Cpu].map(ratio);
         let numbers = [rate].into_iter().chain(ratios);
         let title = [line.op.title().to_owned()];
         out += &row(&title, numbers.chain(systems.iter().map(millis)));
     }
+
     for op in plot::ops(&results.benchmarks) {
         out += &format!("\n![{}]({})\n", op.title(), plot::file_name(op));
     }
@@ -148,6 +152,7 @@ fn scenarios(results: &Results) -> String {
     let systems = systems(results);
     let mut titles = vec!["ratio".to_owned()];
     titles.extend(systems.iter().map(|system| system.title().to_owned()));
+
     let mut out = head_of_table(&["result", "unit"], &titles);
     let mut done: Vec<&str> = Vec::new();
     for finding in &results.scenarios {
@@ -155,6 +160,7 @@ fn scenarios(results: &Results) -> String {
             continue;
         }
         done.push(&finding.what);
+
         let find = |system| find(&results.scenarios, system, &finding.what);
         let others = results.against.iter().filter_map(|system| find(*system));
         let ratio = find(System::Catena).zip(others.reduce(f64::min));

@@ -107,9 +107,11 @@ mod tests {
         };
         let dir = tempfile::tempdir().unwrap();
         results.write(dir.path(), "run").unwrap();
+
         let json = fs::read_to_string(dir.path().join("run.json")).unwrap();
         let read: Results = serde_json::from_str(&json).unwrap();
         assert_eq!(markdown(&read), markdown(&results));
+
         let table = fs::read_to_string(dir.path().join("run.md")).unwrap();
         assert!(table.contains("| put | 64 |"), "{table}");
         assert!(table.contains("| 2.00 (2.00–2.00) |"), "{table}");

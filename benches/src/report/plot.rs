@@ -45,6 +45,7 @@ fn points(benchmarks: &[Measurement], op: Op) -> BTreeMap<System, Points> {
         let Some(offered) = line.offered_per_sec.filter(|_| line.op == op) else {
             continue;
         };
+
         for figures in benchmarks
             .iter()
             .filter(|figures| ratio::Row::of(figures) == line)
@@ -58,6 +59,7 @@ fn points(benchmarks: &[Measurement], op: Op) -> BTreeMap<System, Points> {
             }
         }
     }
+
     for points in found.values_mut() {
         points.sort_by(|a, b| a.0.total_cmp(&b.0));
     }
@@ -112,9 +114,11 @@ fn plot(benchmarks: &[Measurement], op: Op) -> String {
          font-family=\"sans-serif\" font-size=\"12\">\n\
          <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n"
     );
+
     let title = format!("{}: latency against offered load, 1 member", op.title());
     svg += &text(LEFT, TOP - 18.0, "start", &title);
     svg += &grid(&axes);
+
     for (index, (system, points)) in points.iter().enumerate() {
         let colour = colour(*system);
         let p50 = points.iter().map(|(offered, p50, _)| (*offered, *p50));
@@ -129,6 +133,7 @@ fn plot(benchmarks: &[Measurement], op: Op) -> String {
         );
         svg += &text(x + 20.0, y, "start", system.title());
     }
+
     let below = HEIGHT - 12.0;
     svg += &text(
         LEFT,
@@ -147,6 +152,7 @@ fn grid(axes: &Axes) -> String {
             "<line x1=\"{x1:.1}\" y1=\"{y1:.1}\" x2=\"{x2:.1}\" y2=\"{y2:.1}\" stroke=\"#ddd\"/>\n"
         )
     };
+
     let mut decade = axes.decade_min;
     while decade <= axes.decade_max {
         let y = axes.y(10f64.powf(decade));
@@ -159,6 +165,7 @@ fn grid(axes: &Axes) -> String {
         );
         decade += 1.0;
     }
+
     for step in 0..=5 {
         let offered = axes.offered_max * f64::from(step) / 5.0;
         let x = axes.x(offered);

@@ -89,12 +89,14 @@ fn maintain(runner: &mut ScenarioRunner<'_>, cluster: &Cluster) -> Result<()> {
         cluster.client(0)?
     };
     let revision = runtime.block_on(client.revision())?;
+
     let mut loaded = |what: &str, work: JoinHandle<Result<Duration>>| -> Result<()> {
         let mut puts = Op::Put.workload(&DATASET, CLIENTS, &addresses, &servers)?;
         let mut load = Load::closed(CLIENTS, Stop::After(LENGTH));
         load.pace = Pace::Open {
             per_sec: PUTS_PER_SEC,
         };
+
         let outcome = check_no_errors(load.run(&mut *puts, &addresses, &servers)?)?;
         let taken = runtime.block_on(work)??;
         let p99 = millis(outcome.latencies.quantile(0.99));
@@ -104,6 +106,7 @@ fn maintain(runner: &mut ScenarioRunner<'_>, cluster: &Cluster) -> Result<()> {
         }
         Ok(())
     };
+
     let nothing = runtime.spawn(async { Ok(Duration::ZERO) });
     loaded("undisturbed", nothing)?;
     loaded(

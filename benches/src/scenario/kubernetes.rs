@@ -20,6 +20,7 @@ pub(super) fn run(runner: &mut ScenarioRunner<'_>) -> Result<()> {
     DATASET.write(&addresses, &servers)?;
     let mut load = Load::closed(CLIENTS, Stop::After(LENGTH));
     load.warm_up = Duration::from_millis(500);
+
     let mut mix = KubernetesMix::new(&DATASET, CLIENTS)?;
     let outcome = check_no_errors(load.run(&mut mix, &addresses, &servers)?)?;
     let what = "Kubernetes mix, 64 clients";
@@ -30,6 +31,7 @@ pub(super) fn run(runner: &mut ScenarioRunner<'_>) -> Result<()> {
         outcome.server_micros(),
         "µs",
     );
+
     let p99 = millis(outcome.latencies.quantile(0.99));
     runner.record(&format!("{what}: p99"), p99, "ms");
     Ok(())

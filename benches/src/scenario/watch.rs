@@ -36,6 +36,7 @@ fn fan(
         prefix: "watched/",
         count: keys,
     };
+
     let load = Load {
         clients: CLIENTS,
         connections: CONNECTIONS,
@@ -43,6 +44,7 @@ fn fan(
         warm_up: WARM_UP,
         stop: Stop::After(LENGTH),
     };
+
     let mut fan = WatchFanOut::new(keys, WATCHERS, CONNECTIONS, WARM_UP);
     let outcome = load.run(&mut fan, &running.addresses()?, &running.servers()?);
     let outcome = check_no_errors(outcome?)?;
@@ -53,12 +55,14 @@ fn fan(
         events * 100 >= due * 90,
         "only {events} of {due} events arrived"
     );
+
     let cpu = outcome.used.servers.as_secs_f64() * 1e6;
     runner.record(
         &format!("{what}: server CPU per {each}"),
         cpu / events as f64,
         "µs",
     );
+
     for (name, share) in [("p50", 0.5), ("p99", 0.99)] {
         let delay = millis(fan.delays.quantile(share));
         runner.record(&format!("{what}: put to event, {name}"), delay, "ms");

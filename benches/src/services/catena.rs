@@ -78,6 +78,7 @@ pub(super) async fn serve(directory: &Path, store: &str) -> Result<()> {
         outputs: vec![Output::File("/dev/null".into())],
         ..LogConfig::default()
     })?;
+
     let app = App::new(Settings::new("user").endpoints([store]))?;
     let users = UserService::open(UserOptions {
         database: database(directory),
@@ -87,12 +88,14 @@ pub(super) async fn serve(directory: &Path, store: &str) -> Result<()> {
         registry: app.metrics(),
         metrics: app.request_metrics(),
     });
+
     let users = users.await?;
     let service = users
         .definition()
         .listen(LISTEN, "--user-listen")
         .connection_limits(ConnectionLimits::GRPC)
         .without_registration();
+
     let mut addresses = vec![app.start(service).await?.address()];
     for (mode, needs_token) in GATEWAYS {
         let auth = needs_token.then(|| AuthSource::File(directory.join(AUTH_FILE)));
@@ -111,6 +114,7 @@ async fn start_gateway(app: App, mode: Mode) -> Result<SocketAddr> {
         .listen(LISTEN, "--gateway-listen")
         .without_registration();
     let running = app.start(service).await?;
+
     if let Some(authenticator) = app.authenticator() {
         let has_settings = async || authenticator.has_login().then_some(());
         wait_until(

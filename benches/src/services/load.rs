@@ -48,6 +48,7 @@ impl Load {
         let runtime = runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
+
         // All clients run on this thread.
         let local = LocalSet::new();
         runtime.block_on(local.run_until(async {
@@ -56,6 +57,7 @@ impl Load {
                 Call::Ping(_) => Vec::new(),
                 Call::GetUser => self.channels(address).await?,
             };
+
             let end = Instant::now() + self.length;
             for number in 0..self.clients {
                 match call {
@@ -66,6 +68,7 @@ impl Load {
                     }
                 };
             }
+
             let mut latencies = Histogram::default();
             while let Some(ended) = clients.join_next().await {
                 for latency in ended?? {
@@ -114,6 +117,7 @@ async fn ping(
         // The other branch owns the sender. The connection stays open until that branch ends.
         std::future::pending::<Result<Vec<Duration>>>().await
     };
+
     let calls = repeat(end, async || {
         sender.ready().await?;
         let mut request = Request::get("/ping").body(Empty::<Bytes>::new())?;
@@ -128,6 +132,7 @@ async fn ping(
         ensure!(status == 200, "the server returned status {status}");
         Ok(())
     });
+
     tokio::select! {
         ended = connection => ended,
         latencies = calls => latencies,

@@ -74,9 +74,11 @@ pub(super) async fn serve(database: &str) -> Result<()> {
         .max_connections(CONNECTIONS)
         .connect_with(options)
         .await?;
+
     let http = TcpListener::bind("127.0.0.1:0").await?;
     let grpc = TcpListener::bind("127.0.0.1:0").await?;
     print_addresses(&[http.local_addr()?, grpc.local_addr()?])?;
+
     let router = Router::new().route("/ping", get(async || Json(PingJson { message: "pong" })));
     let services = Server::builder()
         .add_service(UserServiceServer::new(Users(pool)))

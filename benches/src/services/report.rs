@@ -28,15 +28,18 @@ pub(crate) fn tables(servers: &[Server], results: &[Vec<ServerMeasurement>]) -> 
             minimal = results;
             continue;
         }
+
         let spreads = cells(|metric| {
             let rounds = results.iter().zip(minimal);
             let ratios = rounds.map(|(own, minimal)| own[metric] / minimal[metric]);
             shown(spread(ratios))
         });
+
         let goal = server.goal.map(|goal| format!("≥ {goal}"));
         let goal = goal.unwrap_or_default();
         ratios += &format!("| {} | {goal} | {spreads} |\n", server.title);
     }
+
     format!(
         "Each ratio compares a server with minimal axum (`GET /ping`) or minimal tonic (`GetUser`) in the same round: median \
          (lowest–highest) of all rounds. The goals are for responses per second.\n\n\
@@ -71,12 +74,14 @@ mod tests {
             address: ([127, 0, 0, 1], 1).into(),
             process: Servers::new(Vec::new()),
         };
+
         let servers = [
             server("axum", true),
             server("gateway", false),
             server("tonic", true),
             server("user service", false),
         ];
+
         let results = [1000.0, 600.0, 10.0, 5.0].map(|value| vec![[value; METRICS.len()]]);
         let text = tables(&servers, &results);
         for row in [

@@ -62,6 +62,7 @@ impl Testbed {
         let [axum, tonic] = minimal.addresses[..] else {
             bail!("the minimal servers did not start");
         };
+
         let catena = ServerProcess::start(&["catena", &path, &store.endpoints()])?;
         let (users, gateways) = catena.addresses.split_first().context("no user service")?;
         let minimal_server = |title: &str, call, address| Server {
@@ -72,12 +73,14 @@ impl Testbed {
             address,
             process: minimal.servers(),
         };
+
         let mut servers = Vec::new();
         for has_token in [false, true] {
             let call = || Call::Ping(has_token.then(|| token.clone()));
             // Minimal axum gets the same requests as the gateways, and ignores the token.
             let minimal_title = title("minimal axum", has_token);
             servers.push(minimal_server(&minimal_title, call(), axum));
+
             for ((mode, needs_token), address) in GATEWAYS.into_iter().zip(gateways) {
                 if needs_token != has_token {
                     continue;
@@ -92,6 +95,7 @@ impl Testbed {
                 });
             }
         }
+
         servers.push(minimal_server("minimal tonic", Call::GetUser, tonic));
         servers.push(Server {
             title: "user service".to_owned(),
@@ -101,6 +105,7 @@ impl Testbed {
             address: *users,
             process: catena.servers(),
         });
+
         Ok(Self {
             servers,
             _processes: [minimal, catena],

@@ -63,6 +63,7 @@ impl Connection {
         let socket = TcpStream::connect(address)?;
         socket.set_nodelay(true)?;
         socket.set_nonblocking(true)?;
+
         let mut output = SendBuffer::new();
         let mut settings = Vec::new();
         for (name, value) in [
@@ -73,6 +74,7 @@ impl Connection {
             settings.extend_from_slice(&u32::to_be_bytes(value));
         }
         frame::put(frame::SETTINGS, 0, 0, &settings, output.frames());
+
         let more = (WINDOW_BYTES_MAX - WINDOW_BYTES).to_be_bytes();
         frame::put(frame::WINDOW_UPDATE, 0, 0, &more, output.frames());
         Ok(Self {
@@ -102,6 +104,7 @@ impl Connection {
     pub(crate) fn call(&mut self, path: &str, message: &[u8], more: More) -> u32 {
         let stream = self.next_stream;
         self.next_stream += 2;
+
         let output = self.output.frames();
         let at = output.len();
         let mut head = FrameHeader {
@@ -111,6 +114,7 @@ impl Connection {
             stream,
         };
         head.encode(output);
+
         self.headers.request(path, &self.authority, output);
         head.length = output.len() - at - HEAD_BYTES;
         head.write_length(&mut output[at..]);
@@ -170,6 +174,7 @@ impl Connection {
                 break;
             }
         }
+
         input.copy_within(at..self.filled, 0);
         self.filled -= at;
         self.input = input;
@@ -220,6 +225,7 @@ impl Connection {
         if head.flags & frame::PADDED != 0 {
             return Err(io::Error::other("padded frames are not supported"));
         }
+
         let stream = head.stream;
         self.decoder.take(stream, payload, &mut |bytes, last| {
             on(Event::Part {
@@ -228,6 +234,7 @@ impl Connection {
                 last,
             });
         });
+
         self.unacknowledged += u32::try_from(payload.len()).map_err(|_| ErrorKind::InvalidData)?;
         if self.unacknowledged > WINDOW_UPDATE_BYTES {
             let given = self.unacknowledged.to_be_bytes();

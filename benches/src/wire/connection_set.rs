@@ -45,6 +45,7 @@ impl ConnectionSet {
         )?;
         let edge = EventFlags::IN | EventFlags::ET;
         epoll::add(&epoll, &timer, EventData::new_u64(TIMER), edge)?;
+
         let mut connections = Vec::with_capacity(count);
         for (index, address) in addresses.iter().cycle().take(count).enumerate() {
             let mut connection = Connection::open(*address)?;
@@ -53,6 +54,7 @@ impl ConnectionSet {
             connection.flush()?;
             connections.push(connection);
         }
+
         Ok(Self {
             connections,
             epoll,
@@ -70,12 +72,14 @@ impl ConnectionSet {
             self.arm(until)?;
         }
         self.events.clear();
+
         let events = rustix::buffer::spare_capacity(&mut self.events);
         match epoll::wait(self.epoll.as_fd(), events, None) {
             Ok(_) => {}
             Err(rustix::io::Errno::INTR) => return Ok(()),
             Err(error) => return Err(error.into()),
         }
+
         for event in &self.events {
             match event.data.u64() {
                 TIMER => self.armed = None,

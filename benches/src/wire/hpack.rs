@@ -47,6 +47,7 @@ impl HeaderTable {
             out.push(INDEXED | u8::try_from(index).expect("a connection calls few paths"));
             return;
         }
+
         out.push(LITERAL_WITH_INDEXING | name);
         if name == NAME_AS_LITERAL {
             string("te", out);
@@ -77,6 +78,7 @@ mod tests {
         };
         let first = block(&mut table, "/p");
         assert_eq!(first[..6], [0x83, 0x86, 0x44, 2, b'/', b'p']);
+
         let indexed = [
             0x83,
             0x86,
@@ -87,6 +89,7 @@ mod tests {
             0x80 | 62,
         ];
         assert_eq!(block(&mut table, "/p"), indexed);
+
         // Another path adds a field to the dynamic table, which changes the indexes of the others.
         let other = block(&mut table, "/q");
         assert_eq!(other[2..6], [0x44, 2, b'/', b'q']);

@@ -40,6 +40,7 @@ impl MessageDecoder {
                 message.had = 0;
             }
         }
+
         if message.had > 0 {
             self.partial.push(message);
         }

@@ -62,6 +62,7 @@ impl SendBuffer {
             frame::put(frame::DATA, flags, stream, message, &mut self.bytes);
             return;
         }
+
         let queued = self
             .waiting
             .iter_mut()
@@ -72,6 +73,7 @@ impl SendBuffer {
             queued.flags = flags;
             return;
         }
+
         self.waiting.push(QueuedMessages {
             stream,
             bytes: message.to_vec(),
@@ -194,16 +196,19 @@ mod tests {
     fn long_message_respects_both_windows() {
         let mut outgoing = SendBuffer::new();
         outgoing.message(1, &vec![7; 5 * FRAME], END_STREAM);
+
         // The initial window is 65,535 bytes, one byte less than four full frames.
         let first = [(1, FRAME, false); 3].into_iter();
         let first: Vec<_> = first.chain([(1, FRAME - 1, false)]).collect();
         assert_eq!(put_out(&mut outgoing), first);
+
         outgoing.window_update(1, &100_000_u32.to_be_bytes());
         assert_eq!(
             put_out(&mut outgoing),
             [],
             "the connection's window is exhausted"
         );
+
         outgoing.window_update(0, &10_u32.to_be_bytes());
         assert_eq!(put_out(&mut outgoing), [(1, 10, false)]);
         outgoing.window_update(0, &100_000_u32.to_be_bytes());

@@ -162,6 +162,7 @@ impl HttpClient for Client {
             let response = response
                 .map_err(|cause| CaError::Other(format!("cannot reach the CA: {cause}").into()))?;
             *client.retry_after.lock() = retry_after(response.headers()).unwrap_or_default();
+
             let status = response.status();
             if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
                 let text = String::from_utf8_lossy(response.body());

@@ -108,6 +108,7 @@ mod tests {
             let found = registered_address_and_id(None, None, listening.parse().unwrap(), host);
             assert_eq!(found, Some((address.to_owned(), id.to_owned())));
         }
+
         let detected = registered_address_and_id(None, None, "0.0.0.0:80".parse().unwrap(), None);
         assert!(detected.is_none_or(|(address, _)| !address.starts_with("0.0.0.0")));
     }

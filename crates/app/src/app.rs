@@ -121,6 +121,7 @@ impl App {
         for warning in &settings.warnings {
             tracing::warn!("{warning}");
         }
+
         let options = RegistryOptions {
             namespace: settings.namespace.clone(),
             ..RegistryOptions::default()
@@ -130,6 +131,7 @@ impl App {
         let metrics = Arc::new(MetricsRegistry::new()?);
         let registry_metrics = registry.clone();
         metrics.add_writer(move |text| registry_metrics.write_metrics(text));
+
         let channels: Arc<Mutex<Channels>> = Arc::default();
         let known_channels = channels.clone();
         metrics.add_writer(move |text| {
@@ -138,12 +140,15 @@ impl App {
                 channel::write_metrics(&channels, text);
             }
         });
+
         let upstreams = Upstreams::default();
         let known_upstreams = upstreams.clone();
         metrics.add_writer(move |text| known_upstreams.write_metrics(text));
+
         let resources = ResourceGauges::default();
         let known_resources = resources.clone();
         metrics.add_writer(move |text| known_resources.write(text));
+
         let health = Health::new();
         let membership = Membership::start(&settings, &kv, &registry, &health, &metrics)?;
         let authentication = settings.auth.clone().map(|source| {
@@ -152,6 +157,7 @@ impl App {
                 Authenticator::with_cache_file(kv.clone(), &settings.namespace, file);
             Authentication::new(source, authenticator)
         });
+
         Ok(Self {
             inner: Arc::new(Opaque::new(Inner {
                 recorder: Recorder::new(settings.traces.sampling),
@@ -186,6 +192,7 @@ impl App {
         let mesh_tls = self.join_mesh(&mut service)?;
         // Mutual TLS protects a service of the mesh from other machines and from web pages.
         let is_in_mesh = mesh_tls.is_some();
+
         let (tls, tls_files) = match mesh_tls {
             Some(tls) => {
                 process.hosts = Hosts::Any;
@@ -200,6 +207,7 @@ impl App {
                     .unzip()
             }
         };
+
         let listen = service.listen.as_ref();
         let listen = listen.unwrap_or(&self.inner.settings.listen);
         let listener = self.listen(listen, service.listen_flag, is_in_mesh).await?;
@@ -210,6 +218,7 @@ impl App {
         if tls.is_some() {
             schemes = schemes.into_iter().map(Scheme::secure).collect();
         }
+
         let mut registration = std::mem::take(&mut service.registration);
         if service.listen.is_none() {
             // `--id` and `--advertise` are for the service at `--listen`, and not for a service
@@ -219,6 +228,7 @@ impl App {
             let advertise = || settings.advertise.clone();
             registration.advertise = registration.advertise.or_else(advertise);
         }
+
         let registrant = match service.should_register {
             true => {
                 let flag = service.listen_flag;
@@ -231,11 +241,13 @@ impl App {
             None if service.listen.is_none() => self.own_id(address),
             None => self.instance_id(address.port()),
         };
+
         // The id contains the port, so it is not known earlier. New connections wait meanwhile.
         self.start_authentication(&id).await?;
         let (limits, options) = (service.connection_limits, service.serve_options());
         let before_serving = service.before_serving.take();
         service.gate.get_or_insert_with(|| self.inner.gate.clone());
+
         let tracer = match service.is_traced {
             true => self.tracer(&service.name),
             false => Tracer::quiet(&service.name),
@@ -245,6 +257,7 @@ impl App {
         if let Some(files) = tls_files {
             self.inner.resources.add_certificates(&service.name, files);
         }
+
         let quiet_paths = service.quiet_paths;
         let started = RunningService {
             address,
@@ -255,9 +268,11 @@ impl App {
                 .with_tracer(tracer)
                 .with_quiet_paths(quiet_paths),
         };
+
         if let Some(prepare) = before_serving {
             prepare(started.clone()).await;
         }
+
         let handle = serve_routes(options, listener, started.routes.clone(), limits, tls)?;
         let mut running = self.inner.running.lock();
         running.listeners.push(handle);
@@ -327,6 +342,7 @@ impl App {
         })?;
         let endpoints = schemes.iter().map(|scheme| Endpoint::at(*scheme, &address));
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>()?;
+
         if is_loopback(&address) && !own.has_local_store() {
             tracing::warn!(
                 address,
@@ -334,6 +350,7 @@ impl App {
                  address: set the addresses with {listen_flag} and {advertise_flag}"
             );
         }
+
         // Ids follow the same rules as service names.
         ServiceName::new(&id)?;
         let mut instance = Instance::new(ServiceName::new(service)?, &id, endpoints);
@@ -341,6 +358,7 @@ impl App {
         if settings.is_built_in {
             built_in::mark(&mut instance);
         }
+
         let defaults = RegisterOptions::default();
         let layouts = own.layouts.clone().or(settings.layouts);
         Ok(Registrant {
@@ -425,6 +443,7 @@ impl App {
             // The service gets its port, and so its id, only when it starts.
             _ => self.instance_id(0),
         };
+
         let config = Config::open(ConfigOptions {
             store: Some(self.documents_of(&settings.name, &instance)),
             keys: settings.keyring.clone(),
@@ -539,6 +558,7 @@ impl Settings {
             })?;
             store = store.ca_certificate(ca);
         }
+
         match (tls.certificate.as_str(), tls.key.as_str()) {
             ("", "") => {}
             ("", _) | (_, "") => {

@@ -131,6 +131,7 @@ async fn send_reports(
             result: Outcome::Refused,
             ..Record::default()
         }));
+
         while let Err(error) = catena_audit::report(&*kv, &batch).await {
             sleep(RETRY_PAUSE).await;
             let is_outage = matches!(error.code(), Code::Unavailable | Code::DeadlineExceeded);
@@ -141,6 +142,7 @@ async fn send_reports(
                 break;
             }
         }
+
         batch.clear();
         sleep(REPORT_PAUSE).await;
     }
@@ -201,6 +203,7 @@ impl Drop for AuditedRequest {
             }
             Some(_) => Outcome::Failed,
         };
+
         let (action, target) = match self.actor.attempted() {
             Some((action, target)) => (action.as_str(), target.as_str()),
             None if result != Outcome::Refused || self.is_challenge.get() => return,
@@ -208,6 +211,7 @@ impl Drop for AuditedRequest {
             None if self.uri.path().starts_with("/jobs/") => ("request", "/jobs/***"),
             None => ("request", self.uri.path()),
         };
+
         // The message of an error can quote a value.
         let error = match status {
             None | Some((..=399, Code::Ok)) => String::new(),

@@ -135,6 +135,7 @@ impl App {
         let Some(authentication) = &self.inner.authentication else {
             return Ok(());
         };
+
         let started = authentication.config.get_or_try_init(async || {
             let keys = self.inner.settings.keyring.clone();
             let options = authentication
@@ -148,10 +149,12 @@ impl App {
                 }
                 AuthSource::Store => config.watch("")?,
             };
+
             let settings: WatchedValue<Option<AuthSettings>> = config.watch(TABLE)?;
             // The program accepts these settings, so they may be cached for the next start.
             config.confirm();
             self.close_on_stop(&config);
+
             let authenticator = authentication.authenticator.clone();
             // The service handles requests as soon as this function returns.
             apply(&authenticator, &settings.load());
@@ -160,6 +163,7 @@ impl App {
             spawn(follow_top_level(top_level));
             Ok::<_, StartError>(config)
         });
+
         started.await?;
         Ok(())
     }
@@ -291,6 +295,7 @@ mod tests {
             std::fs::write(&path, format!("{settings}\n{rule}\n")).unwrap();
         };
         write("GET");
+
         let options = ConfigOptions {
             files: vec![path.clone()],
             ..ConfigOptions::default()
@@ -299,6 +304,7 @@ mod tests {
         let parser = Arc::new(|reader: &Reader<'_>| check_file(Path::new("auth.yaml"), reader));
         let _checked = config.watch_with(parser).unwrap();
         write("GTE");
+
         let is_rejected = |status: &catena_config::Status| {
             let mut states = status.report.values();
             states.any(|state| matches!(state.outcome, catena_config::Outcome::Rejected(_)))
@@ -306,6 +312,7 @@ mod tests {
         let mut status = config.status();
         let rejected = tokio::time::timeout(Duration::from_secs(60), status.wait_for(is_rejected));
         drop(rejected.await.unwrap().unwrap());
+
         let method: String = config.get("auth.access.0.methods.0").unwrap();
         assert_eq!(method, "GET");
     }

@@ -91,6 +91,7 @@ impl App {
         if let Some(known) = channels.0.get(&key) {
             return Ok(known.clone());
         }
+
         let service = key.0.clone();
         let upstream = self.upstreams().of(&service);
         let preferences = self.upstreams().preferences(&service);
@@ -100,6 +101,7 @@ impl App {
             Some(selection) => selection.apply(change),
             None => change,
         });
+
         let options = self.options_for(&service);
         let channel = Channel::new(service, instances, None, options)
             .with_preferences(preferences)
@@ -130,6 +132,7 @@ impl App {
             let id = self.caller_id();
             let mut store = StoreOptions::new(self.kv(), &settings.namespace, &settings.name, &id);
             store.last_good = settings.cache_file_for(&format!("{}.{TABLE}", settings.name));
+
             let documents = Documents {
                 local: ConfigOptions {
                     defaults: settings.config.clone(),
@@ -140,6 +143,7 @@ impl App {
                 store,
                 closing: self.closing(),
             };
+
             let caller = Caller {
                 registry: self.registry(),
                 id,

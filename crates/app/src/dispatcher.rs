@@ -60,10 +60,12 @@ impl Dispatcher {
         {
             return Protocol::of(request).error_response(refusal);
         }
+
         let gate = self.gate.as_ref();
         if let Some(refusal) = gate.and_then(|gate| gate.refusal(request.uri().path())) {
             return Protocol::of(request).error_response(refusal);
         }
+
         let identity = match &self.authentication {
             Some(authentication) => match authentication.authenticate(request).await {
                 Ok(None) => {
@@ -89,6 +91,7 @@ impl Dispatcher {
             None => None,
         };
         let accepts_gzip = self.compression.is_some() && accepts_gzip(request.headers());
+
         // In a response to `HEAD`, axum replaces the body by its length in the headers. Errors must
         // be converted before that, which only a layer of a router can do. The fallback of `common`
         // has this layer.
@@ -99,6 +102,7 @@ impl Dispatcher {
             Some(handler) => handler(mem::take(request)),
             None => call(&self.routers.program, mem::take(request)),
         };
+
         let mut response = response.await;
         if !is_common && is_plain_error(&response) {
             response = Box::pin(into_envelope(response)).await;
@@ -106,6 +110,7 @@ impl Dispatcher {
         if let (Some(authentication), Some(identity)) = (&self.authentication, identity) {
             response = authentication.end_when_revoked(response, identity);
         }
+
         match &self.compression {
             Some(compression) => compression.apply(accepts_gzip, response).await,
             None => response,

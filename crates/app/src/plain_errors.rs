@@ -44,6 +44,7 @@ async fn convert(response: Response) -> Response {
             error(status, &String::from_utf8_lossy(&text)).into_response()
         }
     };
+
     for (name, value) in &parts.headers {
         if name != header::CONTENT_TYPE && name != header::CONTENT_LENGTH {
             response.headers_mut().append(name, value.clone());

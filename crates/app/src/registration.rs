@@ -91,6 +91,7 @@ impl RegistrationCheck {
             Ok(()) => problems.remove(service),
             Err(problem) => problems.insert(service.clone(), problem),
         };
+
         let problem = match problems.len() {
             0 => Ok(()),
             1 => Err(problems.values().cloned().collect()),
@@ -142,6 +143,7 @@ impl Registrant {
             check,
             draining,
         } = self;
+
         let service = instance.service.clone();
         // Registering needs the store as well, so waiting for a TTL from the store first loses no
         // time.
@@ -155,6 +157,7 @@ impl Registrant {
             // The copies are for programs that use the layouts of other frameworks.
             registry.register_with_copies(instance, options).await
         };
+
         let registration = tokio::select! {
             registration = registering => registration,
             () = draining.cancelled() => return None,
@@ -167,6 +170,7 @@ impl Registrant {
                 return None;
             }
         };
+
         let reporting = report_readiness(&registration, &registry, &check);
         tokio::select! {
             // Shutdown makes a check fail. The status must then be draining, and not down.
@@ -189,6 +193,7 @@ async fn report_readiness(
         mut status,
         ..
     } = registration.instance();
+
     let mut state = registration.state();
     let mut checks = check.health.subscribe();
     loop {
@@ -201,6 +206,7 @@ async fn report_readiness(
                 tracing::warn!(%error, %service, "cannot write the status of this instance yet");
             }
         }
+
         // The borrow must end here. `readiness` reads the state too, and would wait for a writer that
         // waits for this borrow.
         let registered = registration_problem(&state.borrow_and_update());
@@ -214,6 +220,7 @@ async fn report_readiness(
                 Ok(())
             }
         });
+
         let is_settled = !has_changed
             && registered.is_ok()
             && matches!(*state.borrow(), RegistrationState::Registered { .. });
@@ -222,6 +229,7 @@ async fn report_readiness(
             false => sleep(POLL_INTERVAL),
         };
         check.set(&service, registered);
+
         // The senders live as long as `registration` and `check`, so waiting cannot fail.
         tokio::select! {
             _changed = state.changed() , if !has_changed => {}
@@ -244,6 +252,7 @@ impl RegistrationHandle {
             }
         };
         let service = registration.instance().service;
+
         let announced = registration.update(|instance| instance.status = Status::Draining);
         match timeout(DEREGISTER_TIMEOUT, announced).await {
             Ok(Ok(())) => sleep(delay).await,

@@ -42,6 +42,7 @@ impl ResourceGauges {
             let earliest = files.iter().filter_map(ServerTlsFiles::expiry).min();
             expiries.extend(earliest.map(|time| ([("service", &**service)], time)));
         }
+
         for (service, directory) in &resources.directories {
             if let Ok(disk) = rustix::fs::statvfs(directory) {
                 let path = directory.to_str().unwrap_or_default();
@@ -50,6 +51,7 @@ impl ResourceGauges {
                 sizes.push((labels, disk.f_blocks.saturating_mul(disk.f_frsize)));
             }
         }
+
         let help =
             "When the first certificate in a service's chain expires, in seconds since 1970.";
         write_samples(
@@ -58,6 +60,7 @@ impl ResourceGauges {
             help,
             expiries,
         );
+
         #[rustfmt::skip]
         let gauges = [
             ("catena_disk_free_bytes", "Free space on the disk with a service's data.", free),

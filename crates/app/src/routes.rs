@@ -87,6 +87,7 @@ impl Routes {
             let record_route = MapRequestLayer::new(lifecycle::record_route);
             self.http = self.http.route_layer(record_route);
         }
+
         if !self.grpc_names.is_empty() {
             common_segments.extend(COMMON_SERVICES);
             common_segments.extend(&self.grpc_names);
@@ -97,11 +98,13 @@ impl Routes {
             self.grpc.add_service(HealthServer::new(health));
             common = common.merge(self.grpc.routes().into_axum_router());
         }
+
         // With a state, axum creates the services of all handlers now, and not for each request.
         let program: Router = match &self.http_handler {
             Some(handler) => router_for(handler.clone()),
             None => self.http.with_state(()),
         };
+
         // `common` also gets requests for routes of the program such as `/metrics/daily`.
         let fallback = program.clone().layer(map_response(into_envelope));
         Ok(Routers {
@@ -218,6 +221,7 @@ mod tests {
                 .route("/", get(async || "root"))
                 .route("/metrics/daily", get(async || "daily")),
         );
+
         let router = router_with(routes);
         for (path, expected) in [
             ("/", "root"),

@@ -35,6 +35,7 @@ impl App {
                 return Err(error);
             }
         };
+
         tracing::info!(
             service = name,
             address = %running.address(),
@@ -45,6 +46,7 @@ impl App {
             () = signals.next() => {}
             () = self.log_store_outages() => {}
         }
+
         tracing::info!("shutting down");
         tokio::select! {
             () = self.shut_down() => Ok(()),
@@ -64,6 +66,7 @@ impl App {
             on_stop,
             exporter,
         } = std::mem::take(&mut *self.inner.running.lock());
+
         let delay = self.inner.settings.drain_delay;
         // Load balancers do not read the registry, but check `/readyz`. They send no requests to a
         // process that is not ready.
@@ -71,6 +74,7 @@ impl App {
             true => delay,
             false => Duration::ZERO,
         };
+
         // Filled when the instances are marked as draining, and emptied when they are deregistered.
         let announced: Mutex<Vec<Registration>> = Mutex::default();
         let announce = async {
@@ -79,6 +83,7 @@ impl App {
             let (draining, ()) = tokio::join!(join_all(draining), sleep(readiness_delay));
             announced.lock().extend(draining.into_iter().flatten());
         };
+
         let revoke = async {
             let registrations = std::mem::take(&mut *announced.lock());
             join_all(registrations.into_iter().map(deregister)).await;
@@ -86,6 +91,7 @@ impl App {
             // connect to this process again.
             self.inner.closing.cancel();
         };
+
         // `announce` itself waits until callers have noticed, so no further delay is needed.
         lifecycle::shut_down(
             &self.inner.health,
@@ -95,15 +101,18 @@ impl App {
             listeners,
         )
         .await;
+
         for work in on_stop {
             work.await;
         }
+
         if let Some(exporter) = exporter {
             Box::pin(exporter.stop()).await;
         }
         if let Some(membership) = &self.inner.membership {
             membership.member.credentials.remove();
         }
+
         let closed = timeout(DEREGISTER_TIMEOUT, self.inner.registry.close());
         if closed.await.is_err() {
             tracing::warn!(

@@ -429,6 +429,7 @@ impl Service {
     ) -> Result<ChainService<Router>, StartError> {
         let prefixes = &mut self.route_limits.prefixes;
         prefixes.extend(COMMON_STREAMS.map(|method| (method, None)));
+
         let chain = Chain {
             metrics: process.request_metrics.clone(),
             hosts: process.hosts.clone(),
@@ -437,6 +438,7 @@ impl Service {
             body: self.body_limits,
             limits: self.route_limits,
         };
+
         let dispatcher = Dispatcher {
             authentication: process
                 .authenticator
@@ -449,6 +451,7 @@ impl Service {
             visitors: self.visitors,
             reporter: self.reporter,
         };
+
         let service = chain.layer(Router::new()).with_access_log(self.access_log);
         let service = service.with_any_content_at(self.any_content_at);
         let service = service.with_handler(dispatcher.into_handler());

@@ -78,6 +78,7 @@ impl TlsSettings {
             certificates: PathBuf::from(certificate),
             key: PathBuf::from(key),
         });
+
         let roots = match self.services_ca.as_str() {
             "" => Roots::System,
             path => Roots::File(path.into()),

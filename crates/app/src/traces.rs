@@ -39,6 +39,7 @@ impl App {
                 machine: inner.settings.host.clone().unwrap_or_else(host_name),
                 metrics: self.metrics(),
             };
+
             let exporter = Exporter::start(&inner.settings.traces, process);
             running.exporter = Some(exporter.map_err(StartError::Setting)?);
         }

@@ -15,6 +15,7 @@ pub fn key_text(key: &[u8]) -> Cow<'_, str> {
     if key.is_empty() {
         return "".into();
     }
+
     let Ok(text) = str::from_utf8(key) else {
         let mut text = String::with_capacity(2 * key.len());
         for chunk in key.utf8_chunks() {
@@ -23,6 +24,7 @@ pub fn key_text(key: &[u8]) -> Cow<'_, str> {
         }
         return text.into();
     };
+
     let candidates = SECRET_AFTER.iter();
     let secret_start = candidates
         .filter(|(start, _)| text.starts_with(start))

@@ -20,6 +20,7 @@ pub(crate) fn write(record: &Record<'_>, out: &mut Vec<u8>) {
     text(out, ",\"target\":", &record.target);
     optional(out, ",\"range_end\":", &record.range_end);
     optional(out, ",\"detail\":", &record.detail);
+
     text(out, ",\"result\":", record.result.name());
     optional(out, ",\"error\":", &record.error);
     if let Some(revision) = record.revision {
@@ -84,6 +85,7 @@ mod tests {
                 revision: Some(42),
                 reported: true,
             };
+
             for record in [record, Record::default()] {
                 let mut line = Vec::new();
                 write(&record, &mut line);

@@ -205,6 +205,7 @@ mod tests {
                 is_prefix,
                 ..Query::default()
             };
+
             let record = Record {
                 target: target.into(),
                 range_end: range_end.into(),
@@ -212,6 +213,7 @@ mod tests {
             };
             let line = serde_json::to_string(&record).unwrap();
             assert!(line.len() < 2 * TEXT_BYTES_MAX);
+
             let record = serde_json::from_str(&line).unwrap();
             let is_found = query.line_filter()(&line) && query.selects(&record);
             assert_eq!(is_found, expected, "{wanted} in {line}");
@@ -231,6 +233,7 @@ mod tests {
                 action: action.to_owned(),
                 ..Query::default()
             };
+
             let record = Record {
                 user: user.into(),
                 action: "delete".into(),

@@ -133,6 +133,7 @@ impl Authenticator {
                 None => Arc::new(RemoteKeys::new(source.clone())),
             })
         };
+
         self.inner.state.store(Some(Arc::new(State {
             remote_keys: settings.issuers.iter().map(remote_keys).collect(),
             settings,
@@ -229,6 +230,7 @@ impl Authenticator {
             state.verified.insert(token, identity.clone(), now);
             return Ok(identity);
         }
+
         match state.refresh_keys(&claims.iss).await {
             true => self.verify_with_known_keys(state, token),
             false => Err(InvalidToken::UnknownKey),
@@ -357,6 +359,7 @@ impl State {
             let published = published.keys.iter();
             configured.chain(published.map(move |key| (issuer, key, read_at)))
         });
+
         let key_read_at = Cell::new(None);
         let keys = keys.map(|(issuer, key, read_at)| {
             key_read_at.set(read_at);
@@ -415,6 +418,7 @@ mod tests {
             serde_json::from_value(json!({"issuers": [issuer]})).unwrap();
         let token = configured.sign("ann", &[], Duration::from_secs(60));
         let token = token.unwrap();
+
         let mut without_keys = configured.clone();
         let keys = std::mem::take(&mut without_keys.issuers[0].keys);
         for (settings, keys, expected) in [

@@ -62,6 +62,7 @@ impl Key {
         if contains(key, b"ENCRYPTED PRIVATE KEY-----") || contains(key, b"Proc-Type:") {
             return Err("a key that is not encrypted: remove the passphrase with `openssl pkey`");
         }
+
         let is_private = key.starts_with(b"-----BEGIN") && contains(key, b"PRIVATE KEY-----");
         let (verifying, signing) = match is_private {
             true => {
@@ -84,6 +85,7 @@ impl Key {
                 (key.ok_or("a key of the algorithm, in PEM format")?, None)
             }
         };
+
         Ok(Self {
             id,
             verifying,

@@ -166,6 +166,7 @@ impl AuthMiddleware {
         if !requirement.needs_token {
             return Ok(None);
         }
+
         let token = SentToken::of(request)?;
         let identity = self.authenticator.verify(token.text).await?;
         RequestContext::at_gateway(|request| request.set_user(identity.subject()));
@@ -212,10 +213,12 @@ impl<'a> SentToken<'a> {
             let text = token_in_query(request).ok_or_else(missing)?;
             return Ok(Self { text, header: None });
         };
+
         // With two values, another service could read a different one than the gateway.
         if values.next().is_some() {
             return Err(missing().with_source("there are two Authorization headers"));
         }
+
         let value = std::str::from_utf8(header.as_bytes()).unwrap_or_default();
         let parts = value.trim_ascii().split_at_checked(SCHEME.len());
         let (scheme, token) = parts.unwrap_or_default();
@@ -261,6 +264,7 @@ fn remove_token_from_query(request: &mut Request<Body>) {
     if token_in_query(request).is_none() {
         return;
     }
+
     let pairs = request.uri().query().unwrap_or_default().split('&');
     let pairs: Vec<_> = pairs
         .filter(|pair| !pair.starts_with(TOKEN_PARAMETER))
@@ -269,6 +273,7 @@ fn remove_token_from_query(request: &mut Request<Body>) {
     if !pairs.is_empty() {
         target = format!("{target}?{}", pairs.join("&"));
     }
+
     let mut parts = request.uri().clone().into_parts();
     parts.path_and_query = target.parse().ok();
     if let Ok(uri) = Uri::from_parts(parts) {
@@ -286,6 +291,7 @@ fn refuse(protocol: Protocol, error: Error) -> Response<Body> {
         )),
         _ => None,
     };
+
     let mut response = protocol.error_response(error);
     if response.status() != StatusCode::OK
         && let Some(value) = challenge.and_then(|text| HeaderValue::try_from(text).ok())

@@ -77,6 +77,7 @@ impl ProgramTokens {
             scopes: scopes.to_vec(),
             expires: claims.exp,
         };
+
         let value = serde_json::to_vec(&token).map_err(Error::internal)?;
         let lease = revocation::grant(&*self.kv, token.ttl()).await;
         let put = PutRequest {
@@ -92,6 +93,7 @@ impl ProgramTokens {
             .kv
             .range(request::get_prefix(self.prefix.clone()))
             .await;
+
         let mut tokens = Vec::new();
         for entry in found.map_err(store_error)?.kvs {
             if let Ok(token) = serde_json::from_slice::<ProgramToken>(&entry.view().value)
@@ -131,6 +133,7 @@ impl ProgramTokens {
             let revoked = revocation::put(kv, prefix, token.revocation_id(), token.ttl());
             revoked.await.map_err(store_error)?;
         }
+
         let id = RevocationId::of_subject(subject);
         for _ in 0..ATTEMPTS_MAX {
             let revocation = SubjectRevocation::prepare(kv, prefix, id, 0).await;

@@ -66,6 +66,7 @@ impl Requirement {
             common,
             has_configured_route: request.extensions().get::<RouteRules>().is_some(),
         };
+
         // The rules in `common` that have capitals are public, so they demand nothing.
         let has_capitals =
             own.has_capitals() || settings.is_some_and(|settings| settings.access.has_capitals());
@@ -185,6 +186,7 @@ impl<B> Rules<'_, B> {
         if !self.has_configured_route && self.own.is_checked_by_handler(self.request.uri().path()) {
             return;
         }
+
         // A configured route can have the path of a public page, but it leads to another service. So
         // the rules that make these pages public do not apply to it.
         let applies = |rule: &&Rule| {
@@ -270,6 +272,7 @@ impl<B> Rules<'_, B> {
         let (Some((operation, sent)), Some(settings)) = (found, self.settings) else {
             return;
         };
+
         let find = |method: &Method, path: &str| settings.access.find_specific(method, path, host);
         // The path of the request can have a rule of its own, such as `/users/7`.
         let own_rules = find(sent.0, self.request.uri().path());
@@ -281,6 +284,7 @@ impl<B> Rules<'_, B> {
             requirement.add_demand_of(rule);
             has_rule |= rule.names_endpoint();
         }
+
         if !has_rule && operation.manages_users && !settings.user_managers.is_empty() {
             requirement.add(&settings.user_managers, &"the setting auth.manage-users");
         }

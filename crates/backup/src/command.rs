@@ -103,6 +103,7 @@ impl Connection {
             key,
             ..TlsFiles::default()
         };
+
         let mut store = RemoteStore::new(given_or(Some(&self.endpoints), DEFAULT_ENDPOINT), tls)?;
         if let Some(path) = &self.root_password_file {
             let password =
@@ -161,6 +162,7 @@ pub async fn upload(options: &UploadOptions, modules: &[&'static dyn Module]) ->
         },
         keep: options.keep.map_or(usize::MAX, usize::from),
     };
+
     let work = work_folder(&std::env::temp_dir())?;
     until_interrupted(async {
         let (app, store) = options.connection.open()?;
@@ -216,6 +218,7 @@ async fn save(
         }
         None => (Path::new(""), None),
     };
+
     let work = work_folder(&Path::new(".").join(dir))?;
     let (app, store) = connection.open()?;
     let (manifest, saved) = save_in(work.path(), &app, store, modules).await?;
@@ -375,9 +378,11 @@ fn report(path: &Path, manifest: &Manifest) -> ExitCode {
         "{} is {verdict}; it was {manifest}",
         path.display()
     ));
+
     let Some(lack) = manifest.lack() else {
         return ExitCode::SUCCESS;
     };
+
     print_to_stderr(format_args!(
         "catena: INCOMPLETE: {lack}: their machine must run, with a service `backup` whose \
          settings name the files in use"
@@ -413,6 +418,7 @@ pub async fn fetch(
         "{} exists: name another file",
         file.display()
     );
+
     let work = work_folder(&Path::new(".").join(file.with_file_name("")))?;
     until_interrupted(async {
         let (manifest, plain) = source.unpack(backup, work.path(), modules).await?;

@@ -83,6 +83,7 @@ pub(crate) fn configured(modules: &[&'static dyn Module], values: &Values) -> Ve
             path: sqlite_file(url),
         });
     };
+
     let text = |key: &str| values.get(key).map_or("", |setting| setting.text.as_str());
     for (module, file) in saved(modules) {
         let [first, further] = ["database", "shards"].map(|key| format!("{}.{key}", module.name()));
@@ -91,6 +92,7 @@ pub(crate) fn configured(modules: &[&'static dyn Module], values: &Values) -> Ve
             add(module.registered_name(), shard, file, &further, url);
         }
     }
+
     if let Some(system) = modules.iter().find_map(|module| module.queue()) {
         add(
             &format!("{system}{QUEUE_SUFFIX}"),

@@ -173,6 +173,7 @@ impl Sources<'_> {
             if shard.shard == 1 || !has_first || claims_shards {
                 continue;
             }
+
             match &shard.path {
                 // A shard that was claimed once has been removed or given up.
                 Some(path) if path.exists() && !was_claimed(path, shard).await? => {

@@ -74,6 +74,7 @@ impl Source {
             !shown.contains("://"),
             "give the URL of a bucket in --bucket, and name the backup as {IN_BUCKET}NAME"
         );
+
         if let Some(name) = shown.strip_prefix(IN_BUCKET) {
             let bucket = self
                 .bucket
@@ -83,6 +84,7 @@ impl Source {
             path = work.join("downloaded");
             bucket.download(name, &path).await?;
         }
+
         if is_encrypted(&path) {
             let identity = given(self.identity.as_deref()).map(PathBuf::from);
             let identity = identity.with_context(|| {
@@ -95,6 +97,7 @@ impl Source {
                 .await
                 .with_context(|| format!("cannot decrypt {shown}"))?;
         }
+
         let manifest = unpack_and_check(&path, work, modules)
             .await
             .with_context(|| format!("cannot verify {shown}"))?;

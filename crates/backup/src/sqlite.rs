@@ -70,12 +70,14 @@ fn attempt(pairs: &[(PathBuf, PathBuf)]) -> Result<bool> {
         limited.with_context(|| format!("cannot open {}", from.display()))?;
         readers.push(reader);
     }
+
     let deadline = Instant::now() + STEP_LIMIT;
     for locker in &lockers {
         if !poll(deadline, || try_lock(locker))? {
             return Ok(false);
         }
     }
+
     thread::scope(|scope| {
         let copies = readers.into_iter().zip(pairs).map(|(reader, (from, to))| {
             scope.spawn(move || {
@@ -83,6 +85,7 @@ fn attempt(pairs: &[(PathBuf, PathBuf)]) -> Result<bool> {
                 copied.with_context(|| format!("cannot copy {}", from.display()))
             })
         });
+
         let copies = Vec::from_iter(copies);
         let have_begun = poll(Instant::now() + STEP_LIMIT, || {
             let has_bytes = |to| fs::metadata(to).is_ok_and(|file| file.len() > 0);
@@ -91,6 +94,7 @@ fn attempt(pairs: &[(PathBuf, PathBuf)]) -> Result<bool> {
                 .zip(pairs)
                 .all(|(copy, (_, to))| copy.is_finished() || has_bytes(to)))
         });
+
         drop(lockers);
         for copy in copies {
             copy.join().map_err(|_| anyhow!("a copy has panicked"))??;
@@ -128,6 +132,7 @@ pub(crate) fn mark_as_restored(path: &Path, namespace: &str, replacing: &[String
         "DROP TABLE IF EXISTS catena_restored; CREATE TABLE catena_restored (namespace TEXT NOT \
          NULL, service TEXT NOT NULL)",
     )?;
+
     for service in replacing {
         connection.execute(
             "INSERT INTO catena_restored VALUES (?, ?)",
@@ -188,6 +193,7 @@ mod tests {
             writer.execute_batch(CREATE).unwrap();
             writers.push(writer);
         }
+
         let write = async {
             for at in (0..2).cycle() {
                 let increment = "UPDATE counter SET number = number + 1";
@@ -195,6 +201,7 @@ mod tests {
                 tokio::task::yield_now().await;
             }
         };
+
         let number = async |path: &Path| -> i64 {
             let text = first_value(path, "SELECT CAST(number AS TEXT) FROM counter").await;
             text.unwrap().parse().unwrap()
@@ -208,6 +215,7 @@ mod tests {
                 seen.insert(first);
             }
         };
+
         tokio::select! {
             () = write => unreachable!(),
             () = copy => {}

@@ -104,6 +104,7 @@ impl AsyncWrite for BatchedStream {
             && state.phase != Phase::Blocked
             && state.error.is_none()
             && batch::exists();
+
         if !can_wait {
             ready!(state.poll_sent(cx))?;
             let stream = Pin::new(&mut state.stream);
@@ -113,10 +114,12 @@ impl AsyncWrite for BatchedStream {
                 _ => stream.poll_write_vectored(cx, slices),
             };
         }
+
         state.unsent.reserve(bytes);
         for slice in slices {
             state.unsent.extend_from_slice(slice);
         }
+
         if mem::replace(&mut state.phase, Phase::Batched) == Phase::Idle {
             drop(state);
             batch::add(self.0.clone());

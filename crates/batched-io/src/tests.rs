@@ -113,11 +113,13 @@ async fn writes_of_any_size_arrive_in_order() {
                     yield_now().await;
                 }
             }
+
             match rng.random() {
                 true => stream.shutdown().await.unwrap(),
                 false => drop(stream),
             }
         };
+
         let mut received = Vec::new();
         let ((), read) = tokio::join!(write, peer.read_to_end(&mut received));
         read.unwrap();

@@ -115,6 +115,7 @@ pub(crate) fn main(options: &Options) -> Result<ExitCode> {
                 !is_installed || settings.values.given("state-dir").is_some(),
                 "the unit of this folder keeps its data elsewhere: add --state-dir {STATE_DIR}"
             );
+
             let machine = Machine {
                 member: match &settings.store {
                     StoreSettings::Embedded(member) => Some(member),

@@ -70,6 +70,7 @@ pub(crate) async fn run(options: &Options) -> Result<ExitCode> {
         .ok()
         .filter(|url| matches!(url.scheme_str(), Some("http" | "https")));
     let url = url.context("--gateway must be a URL such as http://127.0.0.1:8080")?;
+
     let authority = options.services_ca.as_deref().map(catena_text::trim);
     let authority = authority.filter(|path| !path.is_empty());
     let web = WebOptions {
@@ -78,6 +79,7 @@ pub(crate) async fn run(options: &Options) -> Result<ExitCode> {
             .transpose()?,
         ..WebOptions::default()
     };
+
     let client = WebClient::with_options(&url, web).map_err(anyhow::Error::msg)?;
     let demo = &Demo {
         options,
@@ -90,11 +92,13 @@ pub(crate) async fn run(options: &Options) -> Result<ExitCode> {
             options.gateway
         );
     }
+
     demo.stock_up().await?;
     crate::print(&format!(
         "{:<19}  {:<9}  {:<9}  PROGRESS",
         "ORDER", "USER", "PRODUCT"
     ));
+
     let start = Instant::now();
     let orders = stream::iter(0..options.orders).map(|number| async move {
         sleep_until(start + Duration::from_secs(number.into()) / options.rate).await;
@@ -104,6 +108,7 @@ pub(crate) async fn run(options: &Options) -> Result<ExitCode> {
     while let Some(result) = results.next().await {
         *counts.entry(result?).or_insert(0) += 1;
     }
+
     let counts: Vec<String> = counts
         .iter()
         .map(|(result, count)| format!("{count} {result}"))
@@ -124,6 +129,7 @@ impl Demo<'_> {
             )
             .await?;
         }
+
         self.call(
             Method::POST,
             &format!("/admin/products/{PRODUCT}/stock"),
@@ -131,6 +137,7 @@ impl Demo<'_> {
             json!({"quantity": count}),
         )
         .await?;
+
         for user in USERS {
             let deposit = json!({"cents": count * u64::from(PRICE_CENTS)});
             self.call(
@@ -151,6 +158,7 @@ impl Demo<'_> {
         } else {
             USERS[number as usize % USERS.len()]
         };
+
         let sku = if number % 10 == 8 { SOLD_OUT } else { PRODUCT };
         let request = json!({"user": user, "items": [{"sku": sku, "quantity": 1}]});
         let mut order = self
@@ -167,6 +175,7 @@ impl Demo<'_> {
                 )
                 .await;
         }
+
         while !["CONFIRMED", "REJECTED", "CANCELLED"].contains(&&*text(&order["state"])) {
             if begun.elapsed() > PATIENCE {
                 bail!(
@@ -174,6 +183,7 @@ impl Demo<'_> {
                     text(&order["state"])
                 );
             }
+
             sleep(POLL_PAUSE).await;
             order = self
                 .call(
@@ -184,12 +194,14 @@ impl Demo<'_> {
                 )
                 .await?;
         }
+
         let states: Vec<String> = order["history"]
             .as_array()
             .into_iter()
             .flatten()
             .map(|change| text(&change["state"]))
             .collect();
+
         let reason = Some(text(&order["reason"])).filter(|reason| !reason.is_empty());
         let reason = reason
             .map(|reason| format!(" ({reason})"))
@@ -218,6 +230,7 @@ impl Demo<'_> {
                 }
                 Err(cause) => cause.to_string(),
             };
+
             if begun.elapsed() > PATIENCE {
                 bail!(
                     "{method} {path}: {cause}; the services order, inventory and payment must be running"
@@ -245,15 +258,18 @@ impl Demo<'_> {
                 format!("Bearer {}", catena_text::trim(token)),
             );
         }
+
         if !key.is_empty() {
             request = request.header("idempotency-key", format!("demo-{}-{key}", self.run));
         }
+
         let request = match body {
             Value::Null => request.body(Default::default()),
             body => request
                 .header(header::CONTENT_TYPE, "application/json")
                 .body(body.to_string().into()),
         };
+
         let response = timeout(REQUEST_TIMEOUT, self.client.send(request?))
             .await?
             .map_err(|cause| anyhow!(cause))?;

@@ -48,14 +48,17 @@ pub(crate) fn main(options: &Options) -> Result<ExitCode> {
         "the path {} is not valid UTF-8: set TMPDIR to another directory",
         dir.path().display()
     );
+
     let mut values = options.services.values(Mode::Dev, dir.path())?;
     let mut ports = ServicePorts::new(&values, 1, vec![options.client_port, options.peer_port])?;
     ports.assign(&mut values, 0)?;
+
     let settings = settings(options, values, dir.path())?;
     check_store_ports(options)?;
     for note in &ports.notes {
         crate::print(note);
     }
+
     let log_level = log::init(&settings.log)?;
     run(settings, log_level)
 }
@@ -75,6 +78,7 @@ fn settings(options: &Options, mut values: Values, dir: &Path) -> Result<RunSett
     values.set_default("registry", "embedded");
     let mut values = SettingValues::new(values);
     values.derive_layouts();
+
     let client_url = format!("http://127.0.0.1:{}", options.client_port);
     let peer_url = format!("http://127.0.0.1:{}", options.peer_port);
     for (flag, text) in [
@@ -92,6 +96,7 @@ fn settings(options: &Options, mut values: Values, dir: &Path) -> Result<RunSett
     ] {
         values.set_member(flag, text, &format!("--{flag}"))?;
     }
+
     values.default_to_local_services();
     let mut settings = values.settings()?;
     // The store ends with this process, so there are no remote callers that need time to notice.
@@ -114,6 +119,7 @@ async fn run(settings: RunSettings, log_level: LevelControl) -> Result<ExitCode>
         _ = requests.next() => return Ok(ExitCode::SUCCESS),
     };
     let client_url = process.store.address();
+
     let table = report::address_table(&process);
     let mut urls = process.urls.iter();
     let gateway = urls.find(|(module, _)| module.is_entry_point());
@@ -123,6 +129,7 @@ async fn run(settings: RunSettings, log_level: LevelControl) -> Result<ExitCode>
         endpoints: client_url.clone(),
         ..Examples::default()
     };
+
     let examples = local::examples(examples, &values, |name| {
         let url = process
             .urls
@@ -130,6 +137,7 @@ async fn run(settings: RunSettings, log_level: LevelControl) -> Result<ExitCode>
             .find(|(module, _)| module.name() == name);
         url.map(|(_, url)| url.clone()).unwrap_or_default()
     });
+
     run::serve(process, &mut requests, || {
         crate::print(&format!(
             "dev is ready on {client_url} (after {:.2} s); all data is deleted when it stops\n\n{table}\nTry:\n\n{examples}",

@@ -174,6 +174,7 @@ fn run_command(arguments: &[String]) -> anyhow::Result<ExitCode> {
 fn run_subcommand(arguments: &[String]) -> anyhow::Result<ExitCode> {
     // Commands that start services set the language for the clients of these services later.
     Language::set_default(Language::English);
+
     let line = Catena::try_parse_from(normalize_arguments(&Catena::command(), arguments))
         .map_err(|error| local::misplaced_flag(arguments, &error).unwrap_or(error));
     match line

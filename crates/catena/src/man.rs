@@ -91,6 +91,7 @@ mod tests {
         expected(&command(), "catena", &mut names);
         assert_eq!(write(dir.path()).unwrap(), names.len());
         assert!(names.contains(&"catena-ctl-config-gray-put.1".to_owned()));
+
         for name in &names {
             let page = fs::read_to_string(dir.path().join(name)).expect(name);
             let title = name.strip_suffix(".1").unwrap();
@@ -102,6 +103,7 @@ mod tests {
             );
             assert!(page.contains(".SH NAME") && page.contains(".SH SYNOPSIS"));
         }
+
         let server = fs::read_to_string(dir.path().join("catena-server.1")).unwrap();
         assert!(server.contains("initial\\-cluster"), "{server}");
     }

@@ -34,6 +34,7 @@ fn every_list_flag_of_every_command_can_be_repeated() {
             .get_subcommands()
             .filter(|it| !["etcdctl", "restore"].contains(&it.get_name()));
         commands.extend(own.map(|it| (format!("{path} {}", it.get_name()), it)));
+
         for argument in command.get_arguments() {
             let help = argument
                 .get_help()
@@ -61,6 +62,7 @@ fn only_values_of_lists_and_booleans_are_rewritten() {
     ] {
         assert_eq!(normalized(&program, line), expected);
     }
+
     for line in [
         "catena ctl config rollback a b --force 1",
         "catena register a -- b --endpoints c --endpoints d",
@@ -116,6 +118,7 @@ With `--registry embedded`, the flags of `catena server` work too, also as `ETCD
 fn reference_of_settings_is_current() {
     let mut own = Values::default();
     Settings::new("program").declare_service(&mut own);
+
     let all = all_settings();
     let mut topics: Vec<(&str, Vec<&Setting>)> = Vec::new();
     for setting in all.iter().chain(own.iter()) {
@@ -124,6 +127,7 @@ fn reference_of_settings_is_current() {
             None => topics.push((setting.topic, vec![setting])),
         }
     }
+
     let mut text = SETTINGS_INTRODUCTION.to_owned();
     for (topic, settings) in topics {
         let topic = if topic == "Service" {
@@ -136,12 +140,14 @@ fn reference_of_settings_is_current() {
             "\n## {topic}\n\n| flag | key in a file | default | meaning |\n|---|---|---|---|\n"
         )
         .unwrap();
+
         for setting in settings {
             let Setting { name, key, .. } = setting;
             let default = match setting.text.as_str() {
                 "" => String::new(),
                 text => format!("`{text}`"),
             };
+
             let live = if key.is_live { " (*live*)" } else { "" };
             let (flag, help) = (setting.flag(), cell(key.help));
             writeln!(
@@ -163,10 +169,12 @@ fn describe(command: &Command, path: &str, text: &mut String) {
         cell(&about.unwrap_or_default())
     )
     .unwrap();
+
     // It has etcdctl's commands, which `--help` lists.
     if command.get_name() == "etcdctl" {
         return;
     }
+
     let has_settings = command
         .get_arguments()
         .any(|flag| flag.get_id() == "registry");
@@ -175,15 +183,18 @@ fn describe(command: &Command, path: &str, text: &mut String) {
     } else if has_settings {
         text.push_str("\nIt takes all [settings](settings.md).\n");
     }
+
     let settings: Vec<String> = all_settings().iter().map(Setting::flag).collect();
     let is_listed = |flag: &&Arg| {
         let is_setting = has_settings && settings.iter().any(|name| flag.get_id() == name);
         !flag.is_hide_set() && !is_setting
     };
+
     for (index, flag) in command.get_arguments().filter(is_listed).enumerate() {
         if index == 0 {
             text.push_str("\n| argument | meaning |\n|---|---|\n");
         }
+
         let value = match flag.get_value_names() {
             Some([name, ..]) => name.to_string(),
             _ => flag.get_id().as_str().to_uppercase(),
@@ -193,6 +204,7 @@ fn describe(command: &Command, path: &str, text: &mut String) {
             (Some(long), false) => format!("--{long}"),
             (None, _) => value,
         };
+
         let mut help = flag.get_help().map(ToString::to_string).unwrap_or_default();
         if let [default] = flag.get_default_values()
             && !flag.is_hide_default_value_set()
@@ -201,6 +213,7 @@ fn describe(command: &Command, path: &str, text: &mut String) {
         }
         writeln!(text, "| `{}` | {} |", cell(&name), cell(&help)).unwrap();
     }
+
     for subcommand in command.get_subcommands() {
         describe(
             subcommand,

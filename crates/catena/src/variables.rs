@@ -12,6 +12,7 @@ pub(crate) fn warn_about_typos(command: &str) {
     let flags = program.find_subcommand(command).into_iter();
     let flags = flags.flat_map(clap::Command::get_arguments);
     let own: Vec<&str> = flags.filter_map(|flag| flag.get_env()?.to_str()).collect();
+
     let of_services: Vec<String> = all_settings().iter().map(Setting::variable).collect();
     for (name, _) in variables().unwrap_or_default() {
         if name.starts_with("CATENA_")

@@ -17,6 +17,7 @@ fn describe_build(profile: &str, features: &str) -> String {
         "release" | "dist" => " (fully optimised)",
         _ => "",
     };
+
     // `full` and `full-without-kafka` only select other features.
     let features = catena_text::list(features).filter(|name| !name.starts_with("full"));
     let features = Vec::from_iter(features).join(", ");

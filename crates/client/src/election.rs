@@ -260,6 +260,7 @@ impl Observer {
             self.state = ObserverState::NoLeader(self.kv.watch(watch).await?);
             return Ok(None);
         };
+
         self.follow(kv.key(), &header).await?;
         Ok(Some(LeaderResponse {
             header: Some(header),
@@ -345,12 +346,14 @@ async fn win_election(
         success: vec![put.clone().op()],
         failure: vec![request::get(key.clone()).op()],
     };
+
     let (entry, response) = QueueEntry::join(kv, key.clone(), txn, pending).await?;
     let header = response.header.unwrap_or_default();
     let existing = response
         .responses
         .first()
         .and_then(|op| queue::first_kv(&request::range_response(op)));
+
     let revision = entry.revision();
     if existing.is_some_and(|kv| kv.value != value)
         && !txn_if_leader(kv.as_ref(), &key, revision, put.op())
@@ -360,6 +363,7 @@ async fn win_election(
         return Err(errors::ELECTION_NOT_LEADER.into());
     }
     entry.wait(prefix).await?;
+
     // etcd omits this check. There, a candidate whose lease expired while it was waiting still
     // becomes the leader.
     let own = kv.range(request::get(key)).await?;

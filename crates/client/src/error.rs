@@ -154,6 +154,7 @@ impl Error {
         if text == errors::COMPACTED.text {
             return Self::Compacted { revision: 0 };
         }
+
         let known = errors::ALL.iter().find(|error| error.text == text);
         Self::Answer {
             code: known
@@ -197,11 +198,13 @@ impl From<Status> for Error {
                 text: status.message().to_owned(),
             };
         }
+
         let mut text = status.message().to_owned();
         while let Some(cause) = source {
             if cause.is::<tonic::TimeoutExpired>() {
                 return Self::Deadline;
             }
+
             // hyper reports a request as cancelled if it was still queued when the connection
             // closed.
             let queued = cause
@@ -214,9 +217,11 @@ impl From<Status> for Error {
             if cause.is::<tonic::ConnectError>() {
                 return Self::Unreachable(cause.to_string());
             }
+
             text = cause.to_string();
             source = cause.source();
         }
+
         // HTTP/2 reads a TLS alert as the header of a huge frame.
         if text.ends_with("frame with invalid size") {
             text.push_str("; if this port uses TLS, connect with https:// and its CA certificate");
@@ -249,6 +254,7 @@ mod tests {
             Error::Lost(String::new()),
             Error::Deadline,
         ];
+
         let definite = [
             answer(Code::Unavailable, errors::NO_LEADER.text),
             answer(Code::InvalidArgument, errors::EMPTY_KEY.text),
@@ -257,6 +263,7 @@ mod tests {
             Error::Unreachable(String::new()),
             Error::Closed,
         ];
+
         for error in unknown {
             assert!(error.is_unknown_outcome(), "{error:?}");
         }

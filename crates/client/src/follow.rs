@@ -72,11 +72,13 @@ async fn follow_once(follower: &mut dyn Follower, backoff: &mut Backoff) -> Resu
     let mut batches = watch_items(follower.start().await?).ready_chunks(RESPONSES_MAX);
     let mut background = follower.background();
     backoff.reset();
+
     loop {
         let batch = tokio::select! {
             batch = batches.next() => batch.ok_or(Error::Closed)?,
             failure = &mut background => return failure,
         };
+
         let mut events = Vec::new();
         let outcome = batch.into_iter().try_for_each(|item| match item {
             WatchItem::Response(response) => {
@@ -86,6 +88,7 @@ async fn follow_once(follower: &mut dyn Follower, backoff: &mut Backoff) -> Resu
             WatchItem::Resumed => Err(Error::Lost("the watch was interrupted".to_owned())),
             WatchItem::Ended(error) => Err(error),
         });
+
         if !events.is_empty() {
             follower.apply(events).await?;
         }

@@ -132,6 +132,7 @@ impl Renewer {
                     sleep(backoff.pause(&mut rand::rng()))
                 }
             };
+
             if pause.deadline() >= self.until {
                 sleep_until(self.until).await;
                 return self.report_lost();
@@ -149,6 +150,7 @@ impl Renewer {
         let Some(ttl_secs) = u64::try_from(response.ttl).ok().filter(|ttl| *ttl > 0) else {
             return Err(Error::LeaseLost(self.lease));
         };
+
         self.ttl = Duration::from_secs(ttl_secs).max(TTL_MIN);
         self.until = sent + self.ttl;
         self.state.send_replace(LeaseState::Alive {

@@ -144,6 +144,7 @@ async fn join_queue(
         success: vec![put.op(), queue::first(prefix).op()],
         failure: vec![request::get(key.clone()).op(), queue::first(prefix).op()],
     };
+
     let (entry, response) = QueueEntry::join(kv, key, txn, pending).await?;
     let header = response.header.unwrap_or_default();
     let second_op = response.responses.get(1);

@@ -160,6 +160,7 @@ impl QueueEntry {
             let response = kv.txn(txn).await?;
             let first_op = response.responses.first();
             let existing = first_op.and_then(|op| first_kv(&request::range_response(op)));
+
             let header = response.header.unwrap_or_default();
             let entry = Self {
                 kv,
@@ -171,6 +172,7 @@ impl QueueEntry {
             };
             Ok::<_, Error>((entry, response, joining))
         });
+
         // The task ends without a result only if the runtime shuts down.
         let (mut entry, response, _joining) = joined.await.unwrap_or(Err(Error::Closed))?;
         entry.detached = false;
@@ -199,11 +201,13 @@ impl QueueEntry {
             max_create_revision: self.revision - 1,
             ..request::get_prefix(prefix.clone())
         };
+
         loop {
             let response = self.kv.range(before.clone()).await?;
             let Some(predecessor) = first_kv(&response) else {
                 return Ok(());
             };
+
             let watch = WatchCreateRequest {
                 start_revision: response.header.unwrap_or_default().revision,
                 ..request::watch(predecessor.key)
@@ -239,6 +243,7 @@ impl Drop for QueueEntry {
         if self.detached {
             return;
         }
+
         let (kv, leave) = (self.kv.clone(), leave_txn(&self.key, self.revision));
         let pending = self.pending.add(self.key.clone());
         // This task has no owner, but ends when the store responds or the session has ended.

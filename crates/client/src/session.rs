@@ -49,6 +49,7 @@ impl Session {
         if ttl_secs == 0 {
             return Err(Error::LeaseLost(lease));
         }
+
         let ttl = Duration::from_secs(ttl_secs);
         let keep_alive = KeepAlive::start_since(kv.clone(), lease, ttl, sent);
         Ok(Self {

@@ -78,6 +78,7 @@ pub fn channel(created: ResponseHeader) -> (WatchSender, Watcher) {
         progress: progress.clone(),
         resumptions: resumed,
     };
+
     let watcher = Watcher {
         created,
         responses: rx,

@@ -55,6 +55,7 @@ impl Directory {
             }
             state.entries.insert(name, (new, now_ms));
         }
+
         let oldest_ms = now_ms - KEPT_MS * i64::from(state.entries.len() < ENTRIES_MAX);
         state.entries.retain(|_, it| it.1 >= oldest_ms);
         state.addresses.retain(|address, name| {

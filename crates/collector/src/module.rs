@@ -196,6 +196,7 @@ impl Module for CollectorModule {
                 return traces::without_file(context, error).await;
             }
         };
+
         let database = open(settings, &history::TABLES).await?;
         let file_bytes_max = settings.get(&traces::SIZE_MIB) << 20;
         context.spawn(history::keep(
@@ -204,10 +205,12 @@ impl Module for CollectorModule {
             file_bytes_max,
         ));
         context.after_shutdown(async move { database.close().await });
+
         let database = open(settings, &alerts::TABLES).await?;
         let file = Box::pin(alerts::file_id(&database)).await;
         let closed = database.clone();
         context.after_shutdown(async move { closed.close().await });
+
         let alerts = Box::pin(start_alerts(context, &history, Some(database))).await?;
         let ingest = history::ingest_routes(&history);
         let queries = topology::routes(&history).merge(alerts::routes(&alerts));
@@ -218,6 +221,7 @@ impl Module for CollectorModule {
             .http(routes)
             .without_mesh()
             .without_traces();
+
         let service = traces::add_to(service, context, spans, history);
         let served = context.serve_with_documents(service, Objectives::read, move |_, it| {
             alerts.set_objectives(it.tables.clone());
@@ -310,6 +314,7 @@ fn receivers(settings: &ModuleSettings) -> Result<Vec<Receiver>, StartError> {
         .get(&REPEAT_INTERVAL)
         .and_then(|text| catena_text::duration(&text).ok());
     let interval = interval.unwrap_or(settings.get(&RESOLUTION) * alerts::REPEAT_BUCKETS);
+
     let unusable =
         |flag: &str, cause| StartError::Setting(format!("cannot use --collector-{flag}: {cause}"));
     let mut receivers = Vec::new();
@@ -317,6 +322,7 @@ fn receivers(settings: &ModuleSettings) -> Result<Vec<Receiver>, StartError> {
         let receiver = Receiver::new("webhook", Protocol::Webhook, &url, keys, interval);
         receivers.push(receiver.map_err(|cause| unusable(WEBHOOK.key.name, cause))?);
     }
+
     let managers = settings.get(&ALERTMANAGER).unwrap_or_default();
     for (number, url) in (1..).zip(catena_text::list(&managers)) {
         let name = format!("alertmanager {number}");

@@ -112,6 +112,7 @@ impl Relay {
             tls,
             client: OnceLock::new(),
         });
+
         let mut routes = Router::new();
         for (path, grpc_path) in PATHS {
             let state = (forwarder.clone(), path);
@@ -119,6 +120,7 @@ impl Relay {
                 .route(path, post(over_http).with_state(state.clone()))
                 .route(grpc_path, post(over_grpc).with_state(state));
         }
+
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let (address, mut server) = (listener.local_addr()?, JoinSet::new());
         server.spawn(axum::serve(listener, routes).into_future());
@@ -141,6 +143,7 @@ impl Relay {
             attributes += ",service.version=";
             attributes.extend(instance.version.bytes().map(percent_encoded));
         }
+
         // Of two entries with the same key, agents take the later.
         let list = |name: &'static str, ours: String| match variable(name) {
             Some(own) => (name, format!("{ours},{own}")),
@@ -149,6 +152,7 @@ impl Relay {
         let attributes = list("OTEL_RESOURCE_ATTRIBUTES", attributes);
         let mut entries = attributes.1.split(',');
         let is_named = entries.any(|it| it.trim().starts_with("service.name="));
+
         let mut variables = vec![
             (
                 "OTEL_EXPORTER_OTLP_ENDPOINT",
@@ -160,6 +164,7 @@ impl Relay {
             ),
             attributes,
         ];
+
         if !is_named && variable("OTEL_SERVICE_NAME").is_none() {
             variables.push(("OTEL_SERVICE_NAME", instance.service.to_string()));
         }
@@ -205,6 +210,7 @@ async fn over_grpc(State((forwarder, path)): Route, request: Request) -> Respons
         ),
         Err(refusal) => refusal,
     };
+
     let code = match status.as_u16() {
         401 | 403 => Code::PermissionDenied,
         404 => Code::Unimplemented,
@@ -252,6 +258,7 @@ impl Forwarder {
                 "the call has no message".to_owned(),
             ));
         }
+
         let mut headers = HeaderMap::new();
         headers.insert(
             CONTENT_TYPE,
@@ -278,12 +285,14 @@ impl Forwarder {
             };
             CollectorClient::new(self.registry.clone(), options, |_| {})
         });
+
         let unavailable = |cause| {
             (
                 StatusCode::SERVICE_UNAVAILABLE,
                 format!("cannot reach Catena's collector: {cause}"),
             )
         };
+
         let send = || {
             let mut request = http::Request::new(body.clone());
             (*request.method_mut(), *request.uri_mut()) =
@@ -294,6 +303,7 @@ impl Forwarder {
             }
             client.send(request)
         };
+
         let response = send().await.map_err(unavailable)?;
         if !matches!(
             response.status(),
@@ -301,6 +311,7 @@ impl Forwarder {
         ) {
             return Ok(response);
         }
+
         let key = self.read_key().await.map_err(unavailable)?;
         *self.key.lock() = key;
         send().await.map_err(unavailable)

@@ -79,24 +79,29 @@ impl Config {
             None => InitialLoad::without_store(updates),
         };
         let (updater, updates) = Updater::start(documents, initial, &options)?;
+
         for (layer, path) in file_layers(&options.files)? {
             tasks.spawn(follow_files(layer, path, sender.clone()).boxed());
         }
+
         let store = options.store.as_ref();
         let path = store.and_then(|store| store.last_good.clone());
         let last_good_writer = path.map(|path| Arc::new(LastGoodWriter::new(path)));
         if let Some(writer) = last_good_writer.clone() {
             tasks.spawn(save_last_good(writer, updater.last_good()).boxed());
         }
+
         let closing = CancellationToken::new();
         let start_reporting = |store: &StoreOptions| -> Result<_> {
             let reporter = store.listener_reporter(closing.clone())?;
             let task = spawn(reporter.run(updater.clone()));
             Ok(AbortOnDropHandle::new(task))
         };
+
         let reporting_store = store.filter(|store| store.is_listed);
         let listener = reporting_store.map(start_reporting).transpose()?;
         tasks.spawn(updater.clone().run(updates).boxed());
+
         let inner = Inner {
             updater,
             tasks: Mutex::new(tasks),
@@ -206,8 +211,10 @@ impl Config {
             // If the store is unreachable, the record disappears when its lease expires.
             let _in_time = timeout(2 * DEREGISTER_TIMEOUT, listener).await;
         }
+
         let mut tasks = std::mem::take(&mut *self.inner.tasks.lock());
         tasks.shutdown().await;
+
         let last_good = self.inner.updater.close();
         match (self.inner.last_good_writer.clone(), last_good) {
             (Some(writer), Some(last_good)) => {

@@ -87,6 +87,7 @@ fn listener_record(report: &Report, warnings: &BTreeSet<Warning>, app: &str) -> 
             Outcome::Rejected(error) => (ListenerOutcome::Rejected, error.to_string()),
             Outcome::RestartRequired => (ListenerOutcome::RestartRequired, warnings.join("; ")),
         };
+
         let listener = ListenerState {
             version: state.version,
             state: outcome,
@@ -131,6 +132,7 @@ impl ListenerReporter {
                     debug!(%error, "cannot get a lease to report the state of configuration documents")
                 }
             }
+
             tokio::select! {
                 () = sleep(backoff.pause(&mut rand::rng())) => {}
                 () = self.closing.cancelled() => return,
@@ -162,12 +164,14 @@ impl ListenerReporter {
                     }
                 }
             }
+
             let changed_or_retry = async {
                 match written {
                     Some(_) => status.changed().await.is_ok(),
                     None => true,
                 }
             };
+
             let continues = tokio::select! {
                 continues = changed_or_retry => continues,
                 () = self.closing.cancelled() => return true,
@@ -176,6 +180,7 @@ impl ListenerReporter {
             if !continues {
                 return true;
             }
+
             tokio::select! {
                 () = sleep(REPORT_INTERVAL_MIN) => {}
                 () = self.closing.cancelled() => return true,
@@ -225,6 +230,7 @@ mod tests {
                 state(1, Outcome::Applied),
             ),
         ]);
+
         let warnings = BTreeSet::from([Warning {
             document: Some("user@eu/main".into()),
             path: "b".to_owned(),

@@ -32,6 +32,7 @@ pub(crate) fn log_changes(before: &Report, now: &Report) {
         if before.get(&(*layer, name.clone())) == Some(state) {
             continue;
         }
+
         let version = state.version;
         match &state.outcome {
             Outcome::Applied => info!(%layer, document = %name, version, "configuration applied"),

@@ -43,6 +43,7 @@ pub(crate) fn enter(
             .then_some(None)
             .ok_or_else(|| missing_scope(READ_SCOPE));
     }
+
     AppName::new(&id, SHARED).map_err(invalid)?;
     if OPERATIONS.split(' ').all(|known| known != operation) {
         return Err(invalid(format!("{operation:?} has no field {FIELD}")));
@@ -50,6 +51,7 @@ pub(crate) fn enter(
     if !permits(console, user, &id, false) {
         return Err(missing_scope(&format!("nacos-read:{id}")));
     }
+
     user.may_change = permits(console, user, &id, true);
     Ok(Some(namespace(console.app.namespace(), &id).to_owned()))
 }

@@ -83,6 +83,7 @@ pub(crate) async fn begin(
             outcome: None,
         },
     };
+
     trim(console).await?;
     record.write(console).await?;
     Ok(record)

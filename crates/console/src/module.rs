@@ -59,8 +59,10 @@ impl Module for ConsoleModule {
         if context.app().authenticator().is_some() {
             context.spawn(console.clone().learn_query_key());
         }
+
         let closing = console.clone();
         context.after_shutdown(async move { closing.close().await });
+
         // The routes check the token themselves, because browsers send it in a cookie.
         let service = Service::new(CONSOLE)
             .http(routes::router(console))

@@ -96,12 +96,14 @@ async fn read(
     if let Some((_, kind, text)) = ASSETS.iter().find(|asset| asset.0 == name) {
         return ([(header::CONTENT_TYPE, *kind)], *text).into_response();
     }
+
     let params = Params::of_query(&query.unwrap_or_default());
     let mut cookies = Cookies::of(&headers);
     let mut user = session::user(&console, &headers, &mut cookies).await;
     if name.is_empty() && user.as_ref().is_ok_and(|user| !user.reads_all) {
         name.push_str("namespaces");
     }
+
     let open = user.as_mut().map_or(Ok(None), |user| {
         access::enter(&console, user, &name, &params)
     });
@@ -117,6 +119,7 @@ async fn read(
             namespace::scope(open.clone(), pages::render(&console, user, &name, &params)).await
         }
     };
+
     let open = open.ok().flatten();
     let frame = Frame {
         section: if open.is_some() {
@@ -161,6 +164,7 @@ async fn write(
         }
         Ok(Markup::default())
     };
+
     let response = fragment(result.await);
     cookies.add_to(response)
 }

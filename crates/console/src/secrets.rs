@@ -81,6 +81,7 @@ pub(crate) fn restore(edited: &str, original: &str) -> Result<String> {
         let (secret, rest) = secret.ok_or_else(|| invalid(unknown))?;
         restored.push(text.len()..text.len() + secret.len());
         text.extend([secret, rest]);
+
         if text.len() > edited.len() + 2 * original.len() {
             return Err(invalid(t(
                 "the placeholders are repeated too often",

@@ -34,6 +34,7 @@ pub(crate) async fn user(
             token: None,
         });
     };
+
     let token = bearer(headers).or_else(|| cookie(headers, ACCESS_COOKIE));
     let token = token.ok_or_else(|| Error::of(&TOKEN_MISSING))?;
     let verified = authenticator.verify(token).await;
@@ -62,6 +63,7 @@ pub(crate) async fn sign_in(
             "用户名或密码过长",
         )));
     }
+
     let (access, refresh) = match name.is_empty() {
         true => (params.text("token"), String::new()),
         false => {
@@ -69,6 +71,7 @@ pub(crate) async fn sign_in(
             tokens.await.map(|it| (it.access, it.refresh))?
         }
     };
+
     if access.len() > TOKEN_BYTES_MAX {
         return Err(invalid(t(
             "the token is too long for a cookie",

@@ -32,6 +32,7 @@ impl User {
         {
             return Err(missing_scope(READ_SCOPE));
         }
+
         Ok(Self {
             name: identity.subject().to_owned(),
             reads_all: has(READ_SCOPE),

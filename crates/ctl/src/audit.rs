@@ -64,10 +64,12 @@ pub(crate) async fn run(kv: &dyn Kv, command: Command) -> Result<()> {
         until: command.until.unwrap_or_default(),
         limit: command.limit.into(),
     };
+
     ensure!(
         query.until.is_empty() || query.since <= query.until,
         "--since is later than --until"
     );
+
     let found = catena_audit::search(kv, &query).await;
     let found = found.map_err(|error| match error.is(errors::PERMISSION_DENIED) {
         true => anyhow!("{error}: a search needs the right to read all keys, as `root` has it"),
@@ -82,9 +84,11 @@ pub(crate) async fn run(kv: &dyn Kv, command: Command) -> Result<()> {
     } else {
         crate::print(to_table(&found.records).trim_end());
     }
+
     if found.has_more {
         crate::print_to_stderr("there are older records: raise --limit, or use --until");
     }
+
     for gap in &found.gaps {
         crate::print_to_stderr(format_args!("warning: {}", printable(&gap.to_string())));
     }

@@ -56,6 +56,7 @@ async fn check_name(kv: &dyn Kv, namespace: &str, service: &str) -> Result<()> {
         let key = String::from_utf8_lossy(&found.key()[prefix.len()..]).into_owned();
         Some(key.split_once('/')?.0.to_owned())
     });
+
     let names = Vec::from_iter(names);
     match catena_text::nearest(service, "catena-", &names) {
         Some(near) if names.iter().all(|name| name != service) => {
@@ -69,6 +70,7 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
     let Command::Use { service, identity } = command;
     let owner = service.split('/').next().unwrap_or_default();
     check_name(&*kv, namespace, owner).await?;
+
     let keys = DatabaseKeys::new(kv, namespace, &service);
     let end = Instant::now() + CLAIMS_TIMEOUT;
     let previous = loop {
@@ -81,6 +83,7 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
         );
         sleep(RETRY_PAUSE).await;
     };
+
     crate::print(&format!("{service} now uses the database {identity}"));
     if let Some(previous) = previous.filter(|previous| *previous != identity) {
         crate::print(&catena_text::printable(&format!(

@@ -47,11 +47,13 @@ impl ServiceCommand {
             (command, flags) = (command.find_subcommand(name)?, inner);
             action = format!("{action}-{name}");
         }
+
         let switch = |name| flags.try_get_one::<bool>(name).ok().flatten().copied();
         let is_preview = switch("dry-run") == Some(true) || switch("yes") == Some(false);
         if is_preview || READS.contains(&command.get_name()) {
             return None;
         }
+
         let (mut words, mut options) = (Vec::new(), Vec::new());
         for argument in command.get_arguments().filter(|it| !it.is_global_set()) {
             let id = argument.get_id().as_str();
@@ -59,6 +61,7 @@ impl ServiceCommand {
             if flags.value_source(id) != Some(ValueSource::CommandLine) || id == "comment" {
                 continue;
             }
+
             for value in flags.get_raw(id).into_iter().flatten() {
                 match argument.get_long() {
                     Some(flag) if flag != "service" => {
@@ -68,6 +71,7 @@ impl ServiceCommand {
                 }
             }
         }
+
         let mut words = words.into_iter();
         Some(Record {
             action: action.into(),
@@ -92,11 +96,13 @@ impl ServiceCommand {
                 .any(|command| command.get_name() == self.name)
         });
         let module = module.context("there is no such service")?;
+
         let file = |flag| {
             self.flags
                 .get_one::<String>(flag)
                 .map_or("", |it| it.trim())
         };
+
         let app = App::with_store(
             kv,
             Settings::new("catena")
@@ -106,6 +112,7 @@ impl ServiceCommand {
         )?;
         let text = module.run_command(&app, &self.name, &self.flags).await;
         app.shut_down().await;
+
         for line in text?.lines() {
             crate::print(&catena_text::printable(line));
         }
@@ -122,6 +129,7 @@ pub fn service_commands(modules: &[&dyn Module]) -> impl Iterator<Item = Command
         .global(true)
         .value_name("FILE")
         .help("CA certificate of a service with TLS, in PEM format [default: the system's CAs]");
+
     let token = Arg::new(MESH_TOKEN)
         .long(MESH_TOKEN)
         .env("CATENA_MESH_TOKEN")

@@ -106,9 +106,11 @@ async fn services(registry: &Registry) -> Result<()> {
             cell(&versions),
         ]);
     }
+
     if !has_versions {
         rows.iter_mut().for_each(|[.., versions]| versions.clear());
     }
+
     crate::print(table(&rows).trim_end());
     clashes.into_iter().for_each(crate::print_to_stderr);
     warn_of(&listing.unreadable);
@@ -167,6 +169,7 @@ async fn watch(registry: &Registry, service: &ServiceName) -> Result<()> {
             change = changes.next() => change?,
             interrupted = &mut interrupt => return Ok(interrupted?),
         };
+
         let line = |sign: &str, instance: &Instance| {
             let cells = row(instance);
             let shown = if has_attributes(instance) {
@@ -176,6 +179,7 @@ async fn watch(registry: &Registry, service: &ServiceName) -> Result<()> {
             };
             crate::print(&format!("{sign} {}", cells[..shown].join("  ")));
         };
+
         change.added.iter().for_each(|instance| line("+", instance));
         change
             .updated
@@ -185,11 +189,13 @@ async fn watch(registry: &Registry, service: &ServiceName) -> Result<()> {
             .removed
             .iter()
             .for_each(|instance| line("-", instance));
+
         let stale = if change.stale {
             ", cached while the store does not answer"
         } else {
             ""
         };
+
         let (count, revision) = (change.all.len(), change.revision);
         let line = format!("= {count} instances at revision {revision}{stale}");
         if !crate::print_to_reader(&line)? {
@@ -208,6 +214,7 @@ async fn set_override(
         change != Override::default(),
         "nothing to override: set --enabled, --weight or --status, or remove an override with --clear"
     );
+
     let snapshot = registry.instances(service).await?;
     let found = snapshot.instances.iter().find(|instance| instance.id == id);
     let Some(found) = found else {
@@ -215,6 +222,7 @@ async fn set_override(
             "no instance {id:?} of {service:?} is registered; `catena ctl svc ls {service}` lists all instances"
         );
     };
+
     registry.set_override(service, id, change).await?;
     let mut seen = (**found).clone();
     change.apply(&mut seen);

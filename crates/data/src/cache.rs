@@ -85,6 +85,7 @@ impl Cache {
         let mut slot = slot.lock().await;
         let name = node_name();
         let lookup = self.trace("GET", &name);
+
         let found = self.find(key, &mut slot).await;
         if let Some(lookup) = lookup {
             if let Some(span) = lookup.span() {
@@ -95,6 +96,7 @@ impl Cache {
         if let Some(found) = found {
             return found;
         }
+
         match load.await {
             Ok(value) => {
                 let is_small = value

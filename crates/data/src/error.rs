@@ -78,6 +78,7 @@ pub(crate) fn database_error(error: sqlx::Error) -> Error {
             if TIMEOUT_CODES.contains(&&*code) {
                 return Error::of(&reasons::DEADLINE_EXCEEDED).with_source(error);
             }
+
             match (&*code, sqlite_code(&error), mysql_number(&error)) {
                 // MySQL's `max_execution_time` and `innodb_lock_wait_timeout`.
                 (_, _, Some(3024 | 1205)) => {
@@ -93,6 +94,7 @@ pub(crate) fn database_error(error: sqlx::Error) -> Error {
         }
         _ => return Error::internal(error),
     };
+
     Error::of(reason)
         .with_retry_after(RETRY_AFTER)
         .with_source(error)

@@ -5,6 +5,7 @@
 pub fn murmur2(key: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const FACTOR: u32 = 0x5bd1_e995;
+
     let (words, rest) = key.as_chunks::<4>();
     let mut hash = words.iter().fold(SEED ^ key.len() as u32, |hash, word| {
         let word = u32::from_le_bytes(*word).wrapping_mul(FACTOR);
@@ -16,6 +17,7 @@ pub fn murmur2(key: &[u8]) -> u32 {
             .rfold(0, |last, byte| (last << 8) | u32::from(*byte));
         hash = (hash ^ last).wrapping_mul(FACTOR);
     }
+
     hash = (hash ^ (hash >> 13)).wrapping_mul(FACTOR);
     (hash ^ (hash >> 15)) & 0x7fff_ffff
 }

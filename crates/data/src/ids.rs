@@ -107,12 +107,14 @@ impl Ids {
                     );
                     state.last = 0;
                 }
+
                 // With a smaller worker number, the same millisecond would give smaller ids.
                 state.last |= IDS_PER_MS - 1;
                 (state.worker, state.leased) = (worker, Some((now, Instant::now())));
                 return Ok(());
             }
         }
+
         Err(unavailable().with_source(format!(
             "{WORKERS} other processes make ids on this database"
         )))

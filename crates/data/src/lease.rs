@@ -50,11 +50,13 @@ impl Lease {
             let is_free = |found: i64, rest_ms| {
                 found == holder || !is_running(rest_ms, duration) || has_died(found.cast_unsigned())
             };
+
             let mut is_held = false;
             while !stop.is_cancelled() {
                 if lease_locks.as_ref().is_none_or(LeaseLocks::are_deleted) {
                     lease_locks = LeaseLocks::open(&database).or(lease_locks);
                 }
+
                 let was_held = is_held;
                 // The work that needs the lease reports the errors of the database.
                 is_held = if was_held && lease_locks.as_mut().is_some_and(LeaseLocks::renew) {
@@ -66,15 +68,18 @@ impl Lease {
                     let acquired = acquire(&database, name, holder, duration, &is_free);
                     matches!(acquired.await, Ok(Some(_)))
                 };
+
                 match &mut lease_locks {
                     Some(lease_locks) if is_held && !was_held => _ = lease_locks.renew(),
                     Some(lease_locks) if was_held && !is_held => lease_locks.stop(),
                     Some(_) | None => {}
                 }
                 sender.send_replace(is_held);
+
                 let pause = duration / if is_held { 3 } else { 10 };
                 stop.run_until_cancelled(cadence::pause(pause)).await;
             }
+
             if sender.send_replace(false) {
                 let release =
                     "UPDATE catena_leases SET expires_ms = 0 WHERE name = ? AND holder = ?";

@@ -99,13 +99,16 @@ mod tests {
             [(); 3].map(|()| LeaseLocks::open_in(dir.path(), "a").unwrap());
         assert!(!observer.is_alive(LIMIT));
         assert!(stalled.renew() && observer.is_alive(LIMIT));
+
         advance(LIMIT).await;
         assert!(!observer.is_alive(LIMIT));
         assert!(next.renew());
+
         for _ in 0..4 {
             assert!(next.renew() && observer.is_alive(LIMIT));
             advance(LIMIT / 2).await;
         }
+
         stalled.stop();
         drop(next);
         assert!(!observer.is_alive(LIMIT));

@@ -90,6 +90,7 @@ impl Message {
                 )));
             }
         }
+
         // A dead letter gets further headers, and must stay valid.
         let headers = self
             .headers
@@ -101,6 +102,7 @@ impl Message {
                 .filter(|(name, _)| message_trace::HEADERS.contains(&name.as_str()) == is_trace);
             headers.map(|(name, text)| name.len() + text.len()).sum()
         };
+
         for (field, bytes, max) in [
             ("payload", self.payload.len(), PAYLOAD_BYTES_MAX),
             ("headers", bytes(false), HEADER_BYTES_MAX),
@@ -116,6 +118,7 @@ impl Message {
                 )));
             }
         }
+
         match self.headers.keys().any(|name| name.contains('\0')) {
             true => Err(invalid(
                 "the name of a header must not contain NUL".to_owned(),
@@ -130,6 +133,7 @@ impl Message {
     pub fn encode(&self) -> Vec<u8> {
         let mut encoded = Vec::with_capacity(self.payload.len() + 128);
         encoded.push(FORMAT);
+
         let mut add = |field: &[u8]| {
             encoded.extend_from_slice(&(field.len() as u32).to_le_bytes());
             encoded.extend_from_slice(field);
@@ -138,6 +142,7 @@ impl Message {
         add(self.topic.as_bytes());
         add(self.key.as_bytes());
         add(&self.payload);
+
         for (name, text) in &self.headers {
             add(name.as_bytes());
             add(text.as_bytes());
@@ -185,6 +190,7 @@ pub fn check_name(kind: &str, name: &str) -> Result<()> {
         false => NAME_BYTES_MAX,
     };
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+
     // The prefix of a namespace does not count.
     let prefixed = name.strip_prefix(NAMESPACE_PREFIX);
     let prefixed = prefixed.and_then(|rest| rest.split_once('.'));
@@ -223,6 +229,7 @@ mod tests {
             Message::new("a.b-c_D", "k", vec![0; PAYLOAD_BYTES_MAX]).check(),
             Ok(())
         );
+
         for (message, expected) in [
             (Message::new("a b", "k", ""), "invalid topic"),
             (Message::new("..", "k", ""), "invalid topic"),

@@ -128,6 +128,7 @@ impl Database {
             attached: OnceLock::new(),
             pools,
         };
+
         Self(
             Arc::new(Opaque::new(shared)),
             AcquireTimeout(ACQUIRE_TIMEOUT),

@@ -138,6 +138,7 @@ fn with_go_value(arg: Arg) -> Arg {
     if arg.is_positional() {
         return arg;
     }
+
     let is_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
     let arg = match arg.get_env() {
         Some(name) if !is_set(name) => arg.env(None::<&'static str>),
@@ -172,6 +173,7 @@ pub(super) fn parse(arguments: &[OsString]) -> Result<Etcdctl, ExitCode> {
         });
     let (etcdctl, matches) =
         parsed.map_err(|error| print_error(&error, command.clone(), arguments))?;
+
     let variables: Vec<_> = command
         .get_arguments()
         .filter_map(|arg| Some((arg.get_id(), arg.get_env()?.to_str()?)))
@@ -184,6 +186,7 @@ pub(super) fn parse(arguments: &[OsString]) -> Result<Etcdctl, ExitCode> {
             return Err(failure.report());
         }
     }
+
     warn_about_variables();
     Ok(etcdctl)
 }
@@ -235,6 +238,7 @@ fn print_error(
         }
         _ => error_text(error),
     };
+
     crate::print_to_stderr(format_args!("Error: {text}"));
     crate::print_to_stderr(format_args!("Run '{path} --help' for usage."));
     ExitCode::FAILURE
@@ -261,6 +265,7 @@ pub(super) fn error_text(error: &clap::Error) -> String {
         Some(ContextValue::String(text)) => text.as_str(),
         _ => "",
     };
+
     // The name may be followed by the name of the value.
     let flag = context(ContextKind::InvalidArg);
     let flag = flag.split([' ', '[', '=']).next().unwrap_or(flag);

@@ -190,11 +190,13 @@ impl GlobalFlags {
         if self.discovery_srv.is_empty() {
             return Ok(());
         }
+
         let found = srv::discover("etcd-client", &self.discovery_srv_name, &self.discovery_srv);
         let found = found.map_err(|error| Failure::error(error.to_string()))?;
         if let Some(warning) = found.warning {
             crate::print_to_stderr(format_args!("Warning: {warning}"));
         }
+
         let urls = found.urls.into_iter();
         let (secure, plain): (Vec<_>, Vec<_>) = urls.partition(|url| url.starts_with("https:"));
         // A client uses one scheme for all its endpoints.
@@ -202,6 +204,7 @@ impl GlobalFlags {
             self.endpoints = plain;
             return Ok(());
         }
+
         for url in plain {
             crate::print_to_stderr(format_args!(
                 "ignoring discovered insecure endpoint {url:?}"
@@ -245,6 +248,7 @@ impl GlobalFlags {
             key: self.key.clone(),
             skips_verification: self.insecure_skip_tls_verify,
         };
+
         // The first endpoint decides for those without a scheme.
         let mut endpoints = endpoints.to_vec();
         if let Some(first) = endpoints.first_mut()
@@ -253,6 +257,7 @@ impl GlobalFlags {
         {
             *first = format!("https://{}", with_host(first));
         }
+
         let printer = Printer::new(&self.write_out, self.hex)?;
         let user = match &self.auth_jwt_token[..] {
             "" if !self.user.is_empty() => Some(self.login()?),
@@ -324,6 +329,7 @@ impl GlobalFlags {
         if endpoints.is_empty() {
             return Err(Failure::connection("etcdclient: no available endpoints"));
         }
+
         let options = Options {
             request_timeout: self.timeout(),
             connect_timeout: self.dial_timeout,
@@ -331,6 +337,7 @@ impl GlobalFlags {
             ping_timeout: self.keepalive_timeout,
             ..Options::default()
         };
+
         let addresses = endpoints.iter().map(|endpoint| with_host(endpoint));
         let addresses: Vec<_> = addresses.collect();
         let mut client = Remote::builder(&addresses).options(options);
@@ -342,6 +349,7 @@ impl GlobalFlags {
             // The client gets a new token when the store refuses an old one.
             client = client.user(name, password);
         }
+
         let client = tls.apply(client);
         let client = client.map_err(|error| Failure::arguments(format!("{error:#}")))?;
         client
@@ -443,6 +451,7 @@ mod tests {
                 })
             }
         };
+
         let range = |headers: HeaderMap, _body: Bytes| async move {
             let refusal = "etcdserver: invalid auth token";
             match headers["token"] == "0" {
@@ -453,6 +462,7 @@ mod tests {
         let router = Router::new()
             .route("/etcdserverpb.Auth/Authenticate", post(authenticate))
             .route("/etcdserverpb.KV/Range", post(range));
+
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         catena_util::task::spawn(async { axum::serve(listener, router).await });

@@ -50,6 +50,7 @@ pub(super) fn unquote(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     if mark != b'"' {
         return None;
     }
+
     let mut value = Vec::new();
     loop {
         let (&byte, after) = rest.split_first()?;
@@ -73,6 +74,7 @@ fn unescape<'a>(text: &'a [u8], value: &mut Vec<u8>) -> Option<&'a [u8]> {
         let number = u32::from_str_radix(number, base).ok()?;
         digits_only.then_some((number, rest))
     };
+
     let byte = match kind {
         b'a' => 0x07,
         b'b' => 0x08,
@@ -126,10 +128,12 @@ pub(super) fn split_arguments(line: &[u8]) -> Result<Vec<Vec<u8>>, InvalidSyntax
                 Some(end.unwrap_or(rest.len()))
             }
         };
+
         let Some(length) = length else {
             rest = &rest[1..];
             continue;
         };
+
         let (argument, after) = rest.split_at(length);
         arguments.push(match first {
             b'"' => unquote(argument).ok_or(InvalidSyntax)?.0,
@@ -214,11 +218,13 @@ mod tests {
             ("\u{10ffff}".as_bytes(), r#""\U0010ffff""#),
             (b"", r#""""#),
         ];
+
         for (bytes, quoted) in cases {
             assert_eq!(quote(bytes), quoted);
             let text = [quoted.as_bytes(), b" rest"].concat();
             assert_eq!(unquote(&text), Some((bytes.to_vec(), &b" rest"[..])));
         }
+
         for invalid in [
             r#""a"#,
             r#""\q""#,

@@ -71,6 +71,7 @@ async fn run(mut etcdctl: Etcdctl, version: &str) -> Result<(), Failure> {
     ) {
         etcdctl.globals.discover_endpoints()?;
     }
+
     let globals = &etcdctl.globals;
     match etcdctl.command {
         Command::Compaction(command) => command.run(globals).await,

@@ -26,12 +26,14 @@ pub(super) async fn run(
     let Some((program, arguments)) = command.split_first() else {
         return Ok(());
     };
+
     let status = tokio::process::Command::new(program)
         .args(arguments)
         .envs(environment)
         .stdin(Stdio::null())
         .status()
         .await;
+
     match status {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(from_status(status)),

@@ -60,12 +60,14 @@ impl TlsFiles {
             self.cert.is_empty() == self.key.is_empty(),
             "--cert and --key belong together: set both, or neither"
         );
+
         if self.skips_verification {
             client = client.insecure_skip_tls_verify();
         }
         if !self.cacert.is_empty() {
             client = client.ca_certificate(read("--cacert", &self.cacert)?);
         }
+
         if !self.cert.is_empty() {
             let certificate = read("--cert", &self.cert)?;
             let key = read("--key", &self.key)?;

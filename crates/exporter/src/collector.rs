@@ -142,6 +142,7 @@ impl Collector {
             }
             self.client.exchange(request)
         };
+
         let mut response = send().await?;
         if matches!(
             response.status(),
@@ -157,6 +158,7 @@ impl Collector {
                     self.key_name
                 ))
             })?;
+
             let key = found
                 .kvs
                 .first()

@@ -62,6 +62,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
             room: Arc::new(Semaphore::new(WAITING_MAX)),
             dropped: dropped.clone(),
         };
+
         let delivery = async move {
             let (mut is_failing, mut has_rejected) = (false, false);
             while let Some((mut items, _room)) = receiver.recv().await {
@@ -70,6 +71,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
                 {
                     items.extend(more);
                 }
+
                 let result = deliver(&*destination, &items, || receiver.is_closed()).await;
                 match &result {
                     Err(Failure { cause, .. }) if !is_failing && !receiver.is_closed() => {
@@ -94,6 +96,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
                     }
                     _ => {}
                 }
+
                 is_failing = result.is_err();
                 let count = items.len() as u64;
                 let rejected = result.map_or(count, |rejected| rejected.count.min(count));
@@ -132,6 +135,7 @@ async fn deliver<T: 'static>(
         if failure.retry_after.is_some() {
             limit = THROTTLED_TIME;
         }
+
         let asked = failure.retry_after.unwrap_or_default().min(THROTTLED_TIME);
         if started.elapsed() > limit {
             // The pause also applies to the next batch.

@@ -66,6 +66,7 @@ impl Exporter {
         for problem in &settings.problems {
             tracing::warn!("{problem}");
         }
+
         let counters = |name, help| {
             let counters = process.metrics.counters(name, help, &["destination"]);
             counters.map_err(|error| error.to_string())
@@ -97,11 +98,13 @@ impl Exporter {
             logs: None,
             senders: JoinSet::new(),
         };
+
         let stopping = CancellationToken::new();
         if settings.is_off {
             let task = AbortOnDropHandle::new(spawn(async {}));
             return Ok(Self { stopping, task });
         }
+
         export.add_outside_destinations()?;
         export.process.recorder.start_spans();
         let task = AbortOnDropHandle::new(spawn(export.run(stopping.clone())));
@@ -139,6 +142,7 @@ impl Export {
             };
             self.add("otlp", Arc::new(Otlp::new(otlp, resources)?));
         }
+
         if !self.settings.skywalking.is_empty() {
             self.add(
                 "skywalking",
@@ -182,6 +186,7 @@ impl Export {
             .resource
             .iter()
             .map(|(key, text)| (&**key, &**text));
+
         Resources {
             service_name: None,
             attributes: own
@@ -200,10 +205,12 @@ impl Export {
                 sender.send_replace(!change.all.is_empty());
             }
         });
+
         let mut resources = self.resources();
         resources
             .attributes
             .push(attribute(REPORTS_ATTRIBUTE, Attribute::Boolean(true)));
+
         let collector = Collector {
             client,
             resources,
@@ -236,6 +243,7 @@ impl Export {
                 () = stopping.cancelled() => {}
             }
         }
+
         self.take_spans();
         self.queues.clear();
         self.logs = None;
@@ -246,6 +254,7 @@ impl Export {
             };
             let _not_repeated = collector.report(&last).await;
         }
+
         while self.senders.join_next().await.is_some() {}
     }
 
@@ -291,6 +300,7 @@ fn next_report(process: &Process, started: Duration) -> Report {
             version: process.version.clone(),
             started_ms: started.as_millis() as i64,
         });
+
     Report {
         instances: instances.filter(|it| !it.id.is_empty()).collect(),
         series: report::series(process.recorder.take_figures()),

@@ -36,6 +36,7 @@ fn record(line: &LogLine) -> Vec<u8> {
         Level::WARN => 13,
         Level::ERROR => 17,
     };
+
     let (mut record, mut body) = (Vec::new(), Vec::new());
     string::encode(1, &line.message, &mut body);
     fixed64::encode(1, &(line.time.as_nanos() as u64), &mut record);

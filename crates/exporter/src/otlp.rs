@@ -72,6 +72,7 @@ impl Resources {
                 None => origins.push((origin, vec![span.clone()])),
             }
         }
+
         let resource_spans = origins.into_iter().map(|(origin, spans)| ResourceSpans {
             resource: Some(self.resource(origin)),
             scope_spans: vec![ScopeSpans {
@@ -85,6 +86,7 @@ impl Resources {
             }],
             ..ResourceSpans::default()
         });
+
         let resource_spans = resource_spans.collect();
         ExportTraceServiceRequest { resource_spans }
     }
@@ -102,6 +104,7 @@ impl Resources {
             attributes.retain(|known| known.key != added.key);
             attributes.push(added.clone());
         }
+
         Resource {
             attributes,
             ..Resource::default()
@@ -156,6 +159,7 @@ impl Otlp {
             settings.tls.clone(),
             settings.timeout,
         )?;
+
         let client = match is_grpc {
             true => Client::Grpc(Channel::new(name, changes, None, options)),
             false => Client::Http(HttpClient::new(name, changes, None, options)),
@@ -179,6 +183,7 @@ impl Otlp {
             gzip.write_all(&body)?;
             body = gzip.finish()?;
         }
+
         let (mut url, mut encoding) = (settings.url.clone(), header::CONTENT_ENCODING.as_str());
         let mut headers = settings.headers.clone();
         if settings.protocol == Protocol::Grpc {
@@ -190,6 +195,7 @@ impl Otlp {
         if settings.is_compressed {
             headers.insert(encoding, HeaderValue::from_static("gzip"));
         }
+
         let mut request = server::post(url, content_type, body.into());
         request.headers_mut().extend(headers);
         Ok(request)
@@ -226,6 +232,7 @@ async fn call(mut channel: Channel, request: Request<Bytes>) -> Result<Bytes, Fa
         .collect()
         .await
         .map_err(Failure::temporary)?;
+
     let status = Status::from_header_map(body.trailers().unwrap_or(&head.headers));
     match status {
         Some(status) if status.code() == Code::Ok => Ok(message(&body.to_bytes())),
@@ -260,6 +267,7 @@ fn failure(status: &Status) -> Failure {
         Code::ResourceExhausted => retry.is_some(),
         _ => false,
     };
+
     match is_temporary {
         true => Failure::temporary(cause).after(retry.and_then(|it| it.retry_delay)),
         false => Failure::lasting(cause),
@@ -282,6 +290,7 @@ mod tests {
                 .header("retry-after", "12");
             server::accepted(response.body(Bytes::new()).unwrap()).unwrap_err()
         };
+
         for (failure, expected) in [
             (
                 grpc(

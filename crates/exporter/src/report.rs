@@ -168,6 +168,7 @@ pub(crate) fn series(all: Vec<trace::Figures>) -> Vec<Series> {
             ),
             _ => (counted.peer, counted.detail),
         };
+
         let key = SeriesKey {
             service: counted.origin.service().to_owned(),
             instance: counted.origin.instance().to_owned(),
@@ -175,6 +176,7 @@ pub(crate) fn series(all: Vec<trace::Figures>) -> Vec<Series> {
             peer,
             detail,
         };
+
         let latencies = (0..=u8::MAX).zip(counted.latencies.map(u64::from));
         series.entry(key).or_default().add(&Figures {
             count: counted.count.into(),
@@ -244,6 +246,7 @@ mod tests {
                 latencies,
             });
         }
+
         for share in [0.01, 0.5, 0.95, 1.0] {
             let ratio = figures.quantile_ms(share).unwrap() / (share * 1000.0);
             assert!((0.8..1.25).contains(&ratio), "{share}: {ratio}");

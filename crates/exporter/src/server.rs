@@ -74,9 +74,11 @@ pub(crate) fn at_url(
         url.port_u16().unwrap_or(port),
     );
     let endpoint = Endpoint::at(scheme, &format!("{host}:{port}")).map_err(|it| it.to_string())?;
+
     let service = ServiceName::new("trace-server").map_err(|it| it.to_string())?;
     let instance = Instance::new(service.clone(), "1", vec![endpoint]);
     let change = Change::fixed([instance]);
+
     let options = ChannelOptions {
         balance: balance::Options {
             ejection: None,

@@ -74,6 +74,7 @@ impl TraceSettings {
         self.read_resource(&mut variables);
         self.read_exporter(&mut variables);
         self.problems = variables.problems;
+
         // These change which spans a backend gets, or how. All others concern logs, metrics or one language.
         let prefixes = ["BSP_", "SPAN_", "ATTRIBUTE_", "PROPAGATORS", "CONFIG_FILE"];
         let names = variables.values.into_keys();
@@ -87,6 +88,7 @@ impl TraceSettings {
             let ratio = text.parse().ok().filter(|it| (0.0..=1.0).contains(it));
             ratio.ok_or_else(|| "expected a number from 0 to 1".to_owned())
         };
+
         let ratios = [
             ("parentbased_always_on", Some(1.0)),
             ("parentbased_always_off", Some(0.0)),
@@ -95,6 +97,7 @@ impl TraceSettings {
             ("always_off", Some(0.0)),
             ("traceidratio", None),
         ];
+
         self.sampling.ratio = match variables.parse("TRACES_SAMPLER", one_of(&ratios)) {
             Some(Some(ratio)) => ratio,
             Some(None) => variables.parse("TRACES_SAMPLER_ARG", ratio).unwrap_or(1.0),
@@ -119,12 +122,14 @@ impl TraceSettings {
 
     fn read_exporter(&mut self, variables: &mut Variables) {
         self.is_off = variables.parse("SDK_DISABLED", one_of(&BOOLEANS)) == Some(true);
+
         // A list can also have exporters that only other programs know.
         let is_named = variables.parse("TRACES_EXPORTER", |list| {
             let known = one_of(&[("otlp", true), ("none", false)]);
             let names = list.split(',').filter_map(|name| known(name.trim()).ok());
             names.max().map_or_else(|| known(list), Ok)
         });
+
         let has_endpoint = variables.values.keys().any(|name| {
             matches!(
                 &**name,
@@ -148,6 +153,7 @@ fn otlp_settings(variables: &mut Variables, is_named: bool) -> Option<OtlpSettin
     ];
     let protocol = variables.otlp("PROTOCOL", one_of(&protocols));
     let protocol = protocol.unwrap_or(Protocol::Protobuf);
+
     let millis = |text: &str| {
         let millis = text
             .parse::<u32>()
@@ -155,6 +161,7 @@ fn otlp_settings(variables: &mut Variables, is_named: bool) -> Option<OtlpSettin
         millis.map_err(|_| "expected a number of milliseconds".to_owned())
     };
     let timeout = variables.otlp("TIMEOUT", millis).unwrap_or(TIMEOUT);
+
     let compressions = [("gzip", true), ("none", false)];
     Some(OtlpSettings {
         url: endpoint(variables, protocol, is_named)?,
@@ -175,6 +182,7 @@ fn endpoint(variables: &mut Variables, protocol: Protocol, has_default: bool) ->
         _ if is_base => url(&format!("{}/v1/traces", text.trim_end_matches('/'))),
         _ => url(text),
     };
+
     let default = match protocol {
         Protocol::Grpc => "http://localhost:4317",
         Protocol::Protobuf | Protocol::Json => "http://localhost:4318/v1/traces",
@@ -196,6 +204,7 @@ fn tls_options(variables: &mut Variables) -> TlsOptions {
         let problem = "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and _CLIENT_KEY are ignored: each needs the other";
         variables.problems.push(problem.to_owned());
     }
+
     TlsOptions {
         roots: roots.map_or(Roots::System, Roots::File),
         identity: certificates
@@ -294,6 +303,7 @@ mod tests {
             ("*ENDPOINT=a:4317 *PROTOCOL=grpc *INSECURE=True", Some("http://a:4317/")),
             ("*ENDPOINT=a:4317 *TRACES_PROTOCOL=grpc", Some("https://a:4317/")),
         ];
+
         for (variables, url) in cases {
             let settings = read(variables);
             assert_eq!(settings.problems, [""; 0], "{variables}");
@@ -316,6 +326,7 @@ mod tests {
             ("TRACES_EXPORTER=zipkin", "OTEL_TRACES_EXPORTER"),
             ("BSP_MAX_QUEUE_SIZE=1", "OTEL_BSP_MAX_QUEUE_SIZE"),
         ];
+
         for (variables, name) in cases {
             let settings = read(variables);
             let problems = settings.problems.join("\n");
@@ -340,6 +351,7 @@ mod tests {
             ),
             (9, false, 1.0)
         );
+
         let otlp = settings.otlp.unwrap();
         assert_eq!(otlp.url, "http://a/v1/traces");
         assert_eq!(

@@ -56,6 +56,7 @@ fn segment(FinishedSpan { origin, span }: &FinishedSpan) -> Value {
     let trace = sw8
         .as_ref()
         .map_or_else(|| hex(&span.trace_id), |sw8| sw8.trace.clone());
+
     let (kind, layer) = match span.kind() {
         SpanKind::Server => ("Entry", protocol(span)),
         // With the layer `MQ`, the edge would come from the queue, and not from the publisher.
@@ -64,11 +65,13 @@ fn segment(FinishedSpan { origin, span }: &FinishedSpan) -> Value {
         SpanKind::Producer => ("Exit", "MQ"),
         SpanKind::Internal | SpanKind::Unspecified => ("Local", "Unknown"),
     };
+
     // SkyWalking takes this address as another name of the service, which the queue is not.
     let address = |sw8: &Sw8| match span.kind() {
         SpanKind::Consumer => origin.service().to_owned(),
         _ => sw8.address.clone(),
     };
+
     let reference = match sw8 {
         Some(sw8) if kind == "Entry" => Some(json!({
             "refType": "CrossProcess", "traceId": trace, "parentTraceSegmentId": sw8.segment, "parentSpanId": sw8.span,
@@ -82,11 +85,13 @@ fn segment(FinishedSpan { origin, span }: &FinishedSpan) -> Value {
             "parentService": origin.service(), "parentServiceInstance": origin.instance(),
         })),
     };
+
     let logs = span.events.iter().map(|event| {
         let mut data = vec![json!({"key": "event", "value": event.name})];
         data.extend(tags(&event.attributes));
         json!({"time": event.time_unix_nano / 1_000_000, "data": data})
     });
+
     json!({
         "traceId": trace, "traceSegmentId": hex(&span.span_id), "service": origin.service(), "serviceInstance": origin.instance(),
         "spans": [{

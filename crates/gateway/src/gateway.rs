@@ -115,14 +115,17 @@ pub(crate) fn definition_of(
         }
         None => more,
     };
+
     let router: Router = routes::router(users).merge(more);
     let finder = route_finder(router.clone());
     if let Some(live) = &live {
         live.routing.served.get_or_init(|| served_groups(&finder));
     }
+
     let router = router
         .fallback(move |method: Method, uri: Uri| route_not_found(method, uri, finder.clone()))
         .method_not_allowed_fallback(method_not_allowed);
+
     let mut service = Service::new("gateway");
     service = match live {
         None => service.http(router),
@@ -181,6 +184,7 @@ async fn toggle_trailing_slash(uri: &Uri, finder: Router) -> Option<String> {
         Some(shorter) => shorter.to_owned(),
         None => format!("{path}/"),
     };
+
     let mut known = routes::DOCUMENTED.iter();
     let known = known.find(|route| routes::matches(route.path, &other))?;
     // Every gateway serves the routes of the process. `finder` does not have those that the
@@ -192,6 +196,7 @@ async fn toggle_trailing_slash(uri: &Uri, finder: Router) -> Option<String> {
             return None;
         }
     }
+
     let query = uri.query().map(|query| format!("?{query}"));
     Some(other + &query.unwrap_or_default())
 }
@@ -234,10 +239,12 @@ mod tests {
             registry,
             metrics,
         });
+
         let request = Request::get("/orders/7").header("host", "localhost");
         let request = request.body(Body::empty()).unwrap();
         let Ok(response) = gateway.app().oneshot(request).await;
         assert_eq!(response.status(), StatusCode::NOT_FOUND);
+
         let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
         assert_eq!(body, "no such order");
     }

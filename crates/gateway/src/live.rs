@@ -125,12 +125,14 @@ impl LiveFeatures {
         let with_keys = with_keys.route_layer(MapRequestLayer::new(record_route));
         self.jobs
             .start(&self.app, with_keys.clone(), self.policies.clone());
+
         let state = Arc::new(ServiceState {
             policies: self.policies.clone(),
             jobs: self.jobs.clone(),
             router,
             router_with_keys: with_keys,
         });
+
         // One function applies the policies and the configured routes. A layer of `router` would
         // run only after a route was matched, and each layer clones all layers below it for every
         // request.
@@ -175,6 +177,7 @@ fn respond(state: &Arc<ServiceState>, mut request: Request) -> BoxFuture<'static
     if state.policies.admits_everything() {
         return state.route(request);
     }
+
     let state = state.clone();
     boxed(|| async move {
         let (policies, handler) = (&state.policies, |request| state.route(request));

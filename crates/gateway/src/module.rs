@@ -131,6 +131,7 @@ impl Module for GatewayModule {
         known
             .routes
             .extend(own_paths().into_iter().map(str::to_owned));
+
         for module in lookup
             .modules
             .iter()
@@ -141,6 +142,7 @@ impl Module for GatewayModule {
                 .routes
                 .extend(annotated.into_iter().flatten().map(|(_, path, _)| path));
         }
+
         let table = lookup.table(NAME).await;
         let configured = table["routes"].as_array().into_iter().flatten();
         // A single route needs no list.
@@ -158,6 +160,7 @@ impl Module for GatewayModule {
         let (offer, has_routes) = (Offer::of(context.values()), CancellationToken::new());
         context.spawn(offer.clone().record(app.kv(), app.namespace().to_owned()));
         readiness::wait_for_upstreams(context, &offer, has_routes.clone())?;
+
         let users = offer.has("user").then(|| user_client(context));
         let (users, outbound) = users.transpose()?.unzip();
         let features = LiveFeatures::with_redis(app, connect_redis(context)?);
@@ -170,14 +173,17 @@ impl Module for GatewayModule {
             let served = features.serve_annotated(module.registered_name(), descriptors, services);
             served.map_err(StartError::Setting)?;
         }
+
         if let Some(region) = settings.get(&REGION) {
             features.routing.join_region(context, region)?;
         }
+
         let center = catena_app::module::config_center(app.kv(), context.modules(), Some(app));
         let modules = context.modules().iter().map(|module| module.name());
         let nacos = nacos::Server::new(app, center.clone(), modules.collect())
             .separate_groups(settings.get(&NACOS_SEPARATE_GROUPS));
         let routes = own_routes(context, &features, center, &nacos)?;
+
         let certificates = Certificates::open(context)
             .await
             .map_err(StartError::Setting)?;
@@ -191,9 +197,11 @@ impl Module for GatewayModule {
             .without_time_limit(config_api::PREFIX)
             .without_time_limit(nacos::PREFIX)
             .access_log(access_log.clone());
+
         if settings.get(&NACOS) {
             definition = definition.checked_by_handlers(nacos::PREFIX);
         }
+
         let for_hosts = certificates.clone();
         let served = context.serve_with_documents(
             certificates.add_to(definition),
@@ -210,8 +218,10 @@ impl Module for GatewayModule {
                 }
             },
         );
+
         let running = served.await?;
         serve_plain_http(context, &running, &certificates, access_log).await?;
+
         let ports = nacos::Ports {
             app,
             server: &nacos,
@@ -245,6 +255,7 @@ impl Module for GatewayModule {
             commands,
             ..
         } = examples;
+
         if !examples.token.is_empty() {
             let login = r#"-H 'content-type: application/json' -d '{"username":"alice","password":"secret"}'"#;
             commands.extend([
@@ -273,6 +284,7 @@ impl GatewayModule {
                 documents.warn(&format!("{NAME}.{table}.{path}"), warning);
             }
         }
+
         if documents.own_keys().iter().any(|key| key == "access") {
             let advice = "has no effect here: write it below the key auth, in the settings that --auth names";
             documents.warn("access", advice);
@@ -297,6 +309,7 @@ fn own_routes(
         Group::Config,
         Group::Jobs,
     ];
+
     let mut routes =
         config_api::router(center, app.closing()).merge(prometheus::router(app.registry()));
     if offer.has("user") {
@@ -307,6 +320,7 @@ fn own_routes(
         groups.push(Group::Chat);
         routes = routes.merge(chat::router(service, app.closing()));
     }
+
     if context.settings.get(&NACOS) {
         groups.push(Group::Nacos);
         routes = routes.merge(nacos.router());
@@ -315,6 +329,7 @@ fn own_routes(
         groups.push(Group::Login);
         routes = routes.merge(auth::router(authenticator));
     }
+
     Ok(routes.merge(openapi::router_of(
         groups,
         features.routing.annotated.clone(),
@@ -342,6 +357,7 @@ fn connect_redis(context: &Context<'_>) -> Result<Option<Redis>, StartError> {
     let Some(url) = context.settings.get(&REDIS) else {
         return Ok(None);
     };
+
     let redis = Redis::connect(&RedisUrl::from(url));
     let redis = redis.map_err(|error| StartError::Setting(error.to_string()))?;
     let keys = context.keyring();
@@ -383,6 +399,7 @@ fn open_access_log(context: &Context<'_>) -> Result<Option<AccessLog>, StartErro
     let Some(output) = context.settings.get(&ACCESS_LOG) else {
         return Ok(None);
     };
+
     let format = match context.settings.get(&ACCESS_LOG_FORMAT).as_str() {
         "combined" => AccessFormat::Combined,
         _ => AccessFormat::Json,
@@ -392,6 +409,7 @@ fn open_access_log(context: &Context<'_>) -> Result<Option<AccessLog>, StartErro
             "cannot write --gateway-access-log {output}: {error}"
         ))
     })?;
+
     let (measured, flushed) = (log.clone(), log.clone());
     context.app().metrics().add_writer(move |text| {
         let help = "Lines of the access log that could not be written.";
@@ -402,6 +420,7 @@ fn open_access_log(context: &Context<'_>) -> Result<Option<AccessLog>, StartErro
             [([], measured.dropped())],
         );
     });
+
     context.after_shutdown(async move {
         if let Err(error) = flushed.flush().await {
             tracing::error!(%error, "cannot write the last lines of the access log");

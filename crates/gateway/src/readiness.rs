@@ -30,6 +30,7 @@ pub(crate) fn wait_for_upstreams(
     let app = context.app();
     let mut routed = context.modules().to_vec();
     routed.retain(|module| !module.grpc_services().is_empty() && offer.has(module.name()));
+
     let awaited = match routed.first() {
         _ if context.local::<dyn Users>().is_some() => return Ok(()),
         _ if offer.has("user") => "user",
@@ -40,8 +41,10 @@ pub(crate) fn wait_for_upstreams(
         "the gateway has no routes, and no instance of the service {awaited:?} is known yet: publish routes, or start one with \
          `catena run {awaited}`"
     );
+
     app.assign_check(DISCOVERY_CHECK, NAME);
     app.health().set(DISCOVERY_CHECK, Err(problem));
+
     let users = offer
         .has("user")
         .then(|| app.built_in_channel("user"))
@@ -70,6 +73,7 @@ async fn pass_discovery_check(
             tokio::time::sleep(DISCOVERY_INTERVAL).await;
         }
     };
+
     let has_routed_instance = async {
         loop {
             for service in &routed {
@@ -81,6 +85,7 @@ async fn pass_discovery_check(
             tokio::time::sleep(LOOKUP_INTERVAL).await;
         }
     };
+
     tokio::select! {
         () = has_instance => {}
         () = has_routed_instance => {}

@@ -56,6 +56,7 @@ impl Connector {
                 true => Some(self.tls.as_ref().ok_or(TlsError::Off.to_string())?),
                 false => None,
             };
+
             let uri = Uri::try_from(format!("http://{}", endpoint.address()));
             let uri = uri.map_err(|error| error_chain(&error))?;
             let stream = self.tcp.clone().oneshot(uri).await;
@@ -64,6 +65,7 @@ impl Connector {
             let Some(tls) = tls else {
                 return Ok(Stream::Plain(stream));
             };
+
             let stream = tls.connect(&endpoint.host, stream).await;
             let stream = stream.map_err(|error| error_chain(&error))?;
             Ok(Stream::Tls(Box::new(stream)))

@@ -87,6 +87,7 @@ impl<B> ReplayableBody<B> {
             attempt: 0,
             is_last_attempt: false,
         };
+
         Self {
             buffer: Arc::new(Mutex::new(buffer)),
         }
@@ -254,6 +255,7 @@ where
         if buffer.attempt != this.attempt && !buffer.is_complete() {
             return Poll::Ready(Some(Err(ReplayError::Superseded)));
         }
+
         // Once the buffer was discarded, this is the last attempt.
         if let Some(bytes) = buffer.frames.get(this.next) {
             this.next += 1;
@@ -264,6 +266,7 @@ where
             this.done = true;
             return Poll::Ready(trailers.map(|trailers| Ok(Frame::trailers(trailers))));
         }
+
         let polled = buffer.poll_body(cx);
         this.next = buffer.frames.len();
         this.done = buffer.ended;
@@ -286,6 +289,7 @@ where
         let unread = buffer.frames.iter().skip(self.next);
         let unread = unread.chain(buffer.unbuffered.iter().flatten());
         let unread: usize = unread.map(Bytes::len).sum();
+
         let mut hint = buffer.body.size_hint();
         if unread > 0 {
             let unread = unread as u64;

@@ -75,6 +75,7 @@ impl Call {
             true => reader.into_stream(),
             false => reader.into_single(transport == Transport::Http).await?,
         };
+
         // The request is new, so the client's certificate gives it no rights.
         let mut request = Request::builder()
             .method(Method::POST)
@@ -86,10 +87,12 @@ impl Call {
             ))
             .body(messages)
             .expect("names of services and methods are valid in a path");
+
         *request.headers_mut() = metadata::of_request(headers);
         if let Some(client) = extensions.get::<Arc<ClientInfo>>() {
             request.extensions_mut().insert(client.clone());
         }
+
         let gateway = gateway.clone();
         let response = async move {
             let permit = gateway.call_permits.clone().acquire_owned().await;
@@ -98,6 +101,7 @@ impl Call {
                 let _held = &permit;
             })
         };
+
         Ok(Self {
             response: response.flatten_stream().boxed(),
             writer: JsonWriter::new(rpc.output()),
@@ -122,10 +126,12 @@ impl Call {
             // Other clients share this thread, and a range can have hundreds of pieces.
             tokio::task::yield_now().await;
         }
+
         let mut json = String::new();
         if self.is_stream && !self.is_within_message() {
             json.push_str("{\"result\":");
         }
+
         loop {
             let progress = self.writer.write(&mut json)?;
             if progress != Progress::NeedsInput {
@@ -135,6 +141,7 @@ impl Call {
                 }
                 return Ok(Some(Piece { json, ends_message }));
             }
+
             match self.next_input().await? {
                 Some(chunk) => self.writer.push(chunk),
                 None if self.is_within_message() => {
@@ -154,6 +161,7 @@ impl Call {
         let Some(Piece { mut json, .. }) = self.next().await? else {
             return Ok(None);
         };
+
         let mut permits = Vec::new();
         while self.is_stream
             && self.is_within_message()
@@ -163,9 +171,11 @@ impl Call {
             permits.push(permit);
             json.push_str(&piece.json);
         }
+
         if permits.is_empty() {
             return Ok(Some(json.into()));
         }
+
         json.shrink_to_fit();
         Ok(Some(Bytes::from_owner(Chunk {
             json,

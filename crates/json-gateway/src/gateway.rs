@@ -65,11 +65,13 @@ impl Gateway {
         if head.method != Method::POST {
             return Err(Status::unimplemented("Method Not Allowed"));
         }
+
         let body = body
             .into_data_stream()
             .map_err(|error| Status::invalid_argument(format!("cannot read the request: {error}")))
             .boxed();
         let mut call = Call::prepare(&self, rpc, &head, body, Transport::Http).await?;
+
         // The HTTP status depends on whether the call fails before its first message.
         let body = match call.next_chunk(&self.piece_permits).await {
             Err(status) if call.is_stream() => {
@@ -86,6 +88,7 @@ impl Gateway {
                 Body::from_stream(stream::once(ready(Ok(chunk))).chain(remaining(self, call)))
             }
         };
+
         let headers = [
             ("content-type", CONTENT_TYPE),
             ("grpc-metadata-content-type", "application/grpc"),

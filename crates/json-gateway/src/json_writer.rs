@@ -97,6 +97,7 @@ impl JsonWriter {
                     true
                 }
             };
+
             if !has_advanced {
                 return Ok(Progress::NeedsInput);
             }
@@ -154,6 +155,7 @@ impl JsonWriter {
             let is_cut = self.input.len() < FIELD_HEAD_BYTES_MAX;
             return if is_cut { Ok(false) } else { Err(malformed()) };
         };
+
         let message = self.open.last_mut().ok_or_else(malformed)?;
         let field = message.descriptor.get_field((key >> 3) as u32);
         let field = field.ok_or_else(malformed)?;
@@ -161,10 +163,12 @@ impl JsonWriter {
         if kind == Kind::String && rest.len() < length {
             return Ok(false);
         }
+
         let is_default = number == 0 && !field.is_list() && !field.supports_presence();
         if !is_default {
             message.write_name(field, out);
         }
+
         self.consume(self.input.len() - rest.len());
         match kind {
             _ if is_default => {}
@@ -237,6 +241,7 @@ mod tests {
         let message = DynamicMessage::deserialize(descriptor.clone(), &mut parser).unwrap();
         let length = (message.encoded_len() as u32).to_be_bytes();
         let encoded = [&[0][..], &length, &message.encode_to_vec()].concat();
+
         let (mut writer, mut pieces) = (JsonWriter::new(descriptor), Vec::new());
         let mut out = String::new();
         for chunk in encoded.repeat(2).chunks(step) {

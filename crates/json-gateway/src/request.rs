@@ -72,10 +72,12 @@ impl RequestReader {
             let discard = async { while let Some(Ok(_)) = self.body.next().await {} };
             let _incomplete = timeout_at(deadline, discard).await;
         }
+
         let message = match message? {
             Some(message) => message,
             None => encode(&DynamicMessage::new(self.descriptor)),
         };
+
         // The message stays reserved while the call waits for a write permit.
         let reservation = self.reservation;
         let messages = stream::once(ready(Ok(message))).inspect(move |_| {
@@ -95,6 +97,7 @@ impl RequestReader {
                 let text = format!("JSON request is larger than {} bytes", self.json_bytes_max);
                 return Err(Status::resource_exhausted(text));
             }
+
             (self.reservation)(splitter.text.capacity())?;
             if splitter.is_complete() {
                 return self.convert(&splitter).map(Some);
@@ -102,8 +105,10 @@ impl RequestReader {
             if !splitter.text.is_empty() {
                 deadline.get_or_insert_with(|| Instant::now() + MESSAGE_TIMEOUT);
             }
+
             // An empty slice would keep the buffer of the connection in memory.
             self.chunk = Bytes::new();
+
             let chunk = match deadline {
                 Some(deadline) => timeout_at(deadline, self.body.next()).await,
                 None => Ok(self.body.next().await),
@@ -119,11 +124,13 @@ impl RequestReader {
     fn convert(&mut self, object: &Splitter) -> Result<Bytes, Status> {
         let bytes = object.text.capacity() + object.objects * OBJECT_BYTES;
         (self.reservation)(bytes)?;
+
         let options = DeserializeOptions::new().deny_unknown_fields(false);
         let descriptor = &self.descriptor;
         let mut text = serde_json::Deserializer::from_slice(&object.text);
         let parsed =
             DynamicMessage::deserialize_with_options(descriptor.clone(), &mut text, &options);
+
         // Unusual spellings need a tree of the JSON, so they are tried last.
         let parsed = parsed.or_else(|error| {
             let values = object.text.iter().filter(|it| b",[".contains(it)).count();
@@ -134,6 +141,7 @@ impl RequestReader {
             });
             again.map_err(|_| invalid_json(&error))
         });
+
         let message = encode(&parsed?);
         (self.reservation)(message.len())?;
         Ok(message)

@@ -115,6 +115,7 @@ mod tests {
             if seen.contains(&message) {
                 continue;
             }
+
             for field in message.fields() {
                 let is_supported = match field.kind() {
                     Kind::Message(nested) => {

@@ -110,6 +110,7 @@ async fn services_get_the_token_and_metadata_but_nothing_of_the_connection() {
         .extension("a client certificate");
     let response = gateway.handle(request.body(Body::empty()).unwrap()).await;
     assert_eq!(read(response).await, (200, "{}".to_owned()));
+
     let call = backend.calls.lock().unwrap().remove(0);
     assert_eq!(call.uri, "/etcdserverpb.KV/Put");
     assert!(call.extensions.is_empty());
@@ -231,9 +232,11 @@ async fn large_message_of_a_stream_is_one_chunk_while_there_are_permits() {
     };
     let whole = chunks().await;
     assert_eq!(whole.len(), 1);
+
     let permits = &gateway.piece_permits;
     let free = permits.available_permits();
     permits.forget_permits(free);
+
     let parts = chunks().await;
     assert!(parts.len() > 1 && parts.concat() == whole[0]);
     drop(whole);

@@ -63,9 +63,11 @@ pub(crate) async fn upgrade(
         .read_buffer_size(READ_BUFFER_BYTES)
         .max_frame_size(gateway.json_bytes_max)
         .max_message_size(gateway.json_bytes_max);
+
     if let Some(authorization) = browser_authorization(&head.headers) {
         head.headers.insert(header::AUTHORIZATION, authorization);
     }
+
     // While the service does not read, the gateway does not read from the client either.
     let (requests, mut receiver) = mpsc::channel(1);
     let body = stream::poll_fn(move |cx| receiver.poll_recv(cx)).map(Ok);
@@ -152,6 +154,7 @@ async fn relay(
             }
         }
     }
+
     drop(responses);
     timeout(CLOSE_TIMEOUT, close(socket)).await.ok()?
 }

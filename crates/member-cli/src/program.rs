@@ -53,6 +53,7 @@ pub fn dispatch(run_other: fn(&[String]) -> Result<ExitCode>) -> ExitCode {
         .iter()
         .map(|argument| argument.to_string_lossy().into_owned())
         .collect();
+
     let name = raw.first().and_then(|path| Path::new(path).file_name());
     let command = arguments.get(1).map(String::as_str);
     let code = match (name.and_then(OsStr::to_str), command) {
@@ -64,6 +65,7 @@ pub fn dispatch(run_other: fn(&[String]) -> Result<ExitCode>) -> ExitCode {
         (_, Some("etcdutl")) => snapshot::etcdutl(&arguments[1..]),
         _ => run_other(&arguments).unwrap_or_else(report),
     };
+
     match lost_output() {
         Some(error) if code == ExitCode::SUCCESS => {
             report(anyhow!("cannot write the output: {error}"))

@@ -126,6 +126,7 @@ impl StopRequests {
                 Some(()) = async { hangup?.recv().await } => StopRequest::Hangup,
                 request = next_from_supervisor(&mut self.supervisor) => request,
             };
+
             let now = Instant::now();
             if !is_repetition(self.last, request, now) {
                 self.last = Some((request, now));

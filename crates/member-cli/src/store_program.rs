@@ -66,6 +66,7 @@ fn run_command(arguments: &[String]) -> Result<ExitCode> {
         }
         exit_with_usage_error(&error)
     });
+
     match line.command {
         Command::Server | Command::Etcdctl(_) | Command::Etcdutl(_) => {
             unreachable!("`dispatch` handles this command")

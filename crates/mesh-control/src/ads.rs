@@ -79,6 +79,7 @@ fn response(messages: Messages) -> Response<Body> {
         let added = status.add_header(&mut trailers);
         Some((added.map(|()| Frame::trailers(trailers)), None))
     });
+
     let mut response = Response::new(Body::new(StreamBody::new(frames)));
     let grpc = HeaderValue::from_static("application/grpc");
     response.headers_mut().insert(CONTENT_TYPE, grpc);

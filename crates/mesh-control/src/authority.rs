@@ -46,6 +46,7 @@ impl Authority {
             trust_domain: trust_domain.to_owned(),
             sealed_key: keyring.seal(&place, "key", &key.serialize_pem())?,
         };
+
         let certificate = issuer(key).certificate(&validity(AUTHORITY_LIFETIME))?;
         let create = TxnRequest {
             compare: vec![request::absent(keys.authority())],
@@ -55,9 +56,11 @@ impl Authority {
             ],
             failure: Vec::new(),
         };
+
         if kv.txn(create).await?.succeeded {
             tracing::info!(trust_domain, "created the authority of the mesh");
         }
+
         let read = async |key: String| -> Result<String> {
             let found = kv.range(request::get(key.clone())).await?.kvs;
             let found = found.first().with_context(|| format!("{key} is missing"))?;
@@ -70,6 +73,7 @@ impl Authority {
             "the authority was created for another trust domain: set --mesh-trust-domain {}",
             stored.trust_domain
         );
+
         let key = keyring.unseal_at(&place, "key", &stored.sealed_key);
         let key =
             key.context("--config-keys must have the key that the first control plane had")?;
@@ -87,6 +91,7 @@ impl Authority {
             key.len() == POINT.0 && key[0] == POINT.1,
             "the public key is not an uncompressed point of P-256"
         );
+
         let subject = Subject {
             common_name: "Catena service",
             hosts: vec![host_name(service)],
@@ -95,6 +100,7 @@ impl Authority {
             // Certificates have whole seconds.
             validity: validity(lifetime + Duration::from_secs(1)),
         };
+
         Ok(Issued {
             certificate: self.issuer.sign(subject, &P256Key(key))?.pem(),
             authority: self.certificate.clone(),

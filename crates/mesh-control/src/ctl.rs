@@ -112,14 +112,17 @@ async fn revoke(app: &App, service: &str, keep: Option<&str>) -> Result<String> 
     let found = app.kv().range(request::get_prefix(prefix)).await?.kvs;
     let mut revoked = Vec::from_iter(found.iter().map(|it| it.key().to_vec()));
     ensure!(!revoked.is_empty(), "{service} has no tokens");
+
     if let Some(file) = keep {
         let kept = Token::read(file.as_ref())?.key(&keys);
         let index = revoked.iter().position(|key| key == kept.as_bytes());
         revoked.remove(index.with_context(|| format!("{file} has no valid token of {service}"))?);
     }
+
     for key in &revoked {
         app.kv().delete_range(request::delete(key.clone())).await?;
     }
+
     Ok(format!(
         "tokens revoked: {}. Certificates stay valid until they expire; a deny rule stops the \
          calls of {service} at once",
@@ -137,6 +140,7 @@ async fn check(app: &App, [caller, service, method, path]: [&str; 4]) -> Result<
         );
     }
     ensure!(path.starts_with('/'), "the path must begin with /");
+
     let rules = read_rules(app).await?.0.of(service);
     let call = Call {
         caller,
@@ -150,6 +154,7 @@ async fn check(app: &App, [caller, service, method, path]: [&str; 4]) -> Result<
             rules.lines().join("; ")
         );
     }
+
     Ok(match rules.dry_run() {
         Some(dry_run) if !dry_run.holds(&call) => "allowed, but the dry run denies it".to_owned(),
         _ => "allowed".to_owned(),
@@ -173,6 +178,7 @@ async fn list(app: &App, service: Option<&str>, is_json: bool) -> Result<String>
             one_service(service)
         }
     };
+
     let problems = overview.iter().flat_map(|it| &it.problems);
     let problems = String::from_iter(problems.map(|it| format!("\nproblem: {it}")));
     Ok(format!("{}{problems}", text.trim_end()))
@@ -188,6 +194,7 @@ fn services(overview: &Overview) -> String {
         "RULES",
     ]
     .map(str::to_owned);
+
     let rows = overview.services.iter().map(|(name, it)| {
         let counts = [it.tokens, it.instances, it.proxies.len(), it.current()];
         let [tokens, instances, proxies, current] = counts.map(|count| count.to_string());

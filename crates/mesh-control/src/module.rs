@@ -107,6 +107,7 @@ impl Module for MeshModule {
                     .to_owned(),
             ));
         }
+
         let credentials = Credentials::new().map_err(|it| StartError::Setting(format!("{it:#}")));
         let credentials = Arc::new(credentials?);
         let api = Arc::new(Api {
@@ -118,6 +119,7 @@ impl Module for MeshModule {
             tokens: Tokens::new(context.app()),
             xds: xds::Server::start(context),
         });
+
         // Callers prove themselves with a token of the mesh, a certificate or the query key.
         let service = Service::new(CONTROL_PLANE)
             .http(api.clone().routes())
@@ -127,6 +129,7 @@ impl Module for MeshModule {
             .without_time_limit(XDS_SERVICES)
             .without_traces()
             .control_plane(&credentials);
+
         let check = "mesh-authority";
         context.app().assign_check(check, CONTROL_PLANE);
         context.spawn(report_certificate(
@@ -134,12 +137,14 @@ impl Module for MeshModule {
             check,
             &credentials,
         ));
+
         let removed = credentials.clone();
         context.after_shutdown(async move { removed.remove() });
         context.spawn(async move {
             let issue = |key| api.issue(CONTROL_PLANE, key);
             tokio::join!(credentials.keep_renewed(issue), api.tokens.keep_copied());
         });
+
         // This reports to `catena ctl config` whether a document is accepted.
         let served = context.serve_with_documents(service, Rules::read, |_, _| {});
         served.await

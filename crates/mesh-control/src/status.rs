@@ -114,10 +114,12 @@ impl Overview {
         if overview.services.is_empty() && plane.authority().await?.is_none() {
             return Ok(None);
         }
+
         overview.add_instances(app).await?;
         if let Err(error) = overview.add_proxies(app, &plane).await {
             overview.problems.push(format!("{error:#}"));
         }
+
         match read_rules(app).await {
             Ok((rules, problems)) => {
                 overview.problems.extend(problems);
@@ -125,6 +127,7 @@ impl Overview {
             }
             Err(error) => overview.problems.push(format!("{error:#}")),
         }
+
         overview.problems.sort();
         overview.problems.dedup();
         Ok(Some(overview))
@@ -179,12 +182,14 @@ impl Overview {
             let request = Request::get(STATUS_PATH).header(QUERY_HEADER, &key[..]);
             plane.call(instance, request.body(Bytes::new())?).await
         };
+
         for status in join_all(instances.iter().map(|it| ask(it))).await {
             let status = status.unwrap_or_else(|error| Status {
                 proxies: Vec::new(),
                 problems: vec![format!("{error:#}")],
             });
             self.problems.extend(status.problems);
+
             for proxy in status.proxies {
                 if let ProxyState::Rejected(reason) = &proxy.state {
                     let service = &proxy.service;

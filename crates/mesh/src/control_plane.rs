@@ -89,6 +89,7 @@ impl ControlPlane {
             ..request::get(self.keys.certificate())
         };
         let found = timeout(CALL_TIMEOUT, self.kv.range(read)).await;
+
         let mut known = self.authority.lock();
         match found.unwrap_or(Err(catena_client::Error::Deadline)) {
             Ok(found) => {
@@ -120,9 +121,11 @@ impl ControlPlane {
             }),
             ..ChannelOptions::default()
         };
+
         // A token must not go to an instance that cannot prove its identity.
         let mut secure = instance.clone();
         secure.endpoints.retain(|it| it.scheme.is_secure());
+
         let instances = tokio_stream::once(Change::fixed([secure]));
         let client = HttpClient::new(instance.service.clone(), instances, None, options);
         let exchange = async {
@@ -136,6 +139,7 @@ impl ControlPlane {
             let reason = error["message"].as_str().unwrap_or(head.status.as_str());
             bail!("the control plane refuses: {reason}")
         };
+
         let answered = timeout(CALL_TIMEOUT, exchange).await;
         answered.with_context(|| format!("the control plane {} does not answer", instance.id))?
     }

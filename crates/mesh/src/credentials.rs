@@ -56,6 +56,7 @@ impl Credentials {
     /// Creates the directory, which is empty until the first certificate is issued.
     pub fn new() -> Result<Self> {
         static CLEANUP: Once = Once::new();
+
         CLEANUP.call_once(remove_abandoned);
         let directory = tempfile::Builder::new()
             .prefix(DIRECTORY_PREFIX)
@@ -66,6 +67,7 @@ impl Credentials {
         let lock = File::open(&directory)?;
         // On a file system without locks, other processes cannot lock it either.
         let _has_no_locks = lock.lock();
+
         Ok(Self {
             directory,
             _lock: lock,

@@ -27,6 +27,7 @@ impl<T: Send + Sync + 'static> Followed<T> {
             keys,
             ..ConfigOptions::default()
         };
+
         let (values, value) = watch::channel(None);
         let (reports, problems) = watch::channel(vec!["not read yet".to_owned()]);
         let task = spawn(async move {
@@ -52,6 +53,7 @@ async fn follow<T: Send + Sync + 'static>(
     let config = Config::open(options).await?;
     let (mut status, mut watched) = (config.status(), config.watch_with(Arc::new(read))?);
     config.confirm();
+
     loop {
         // The problem is read first: if there is none, the value loaded next has the stored documents.
         let problem = config.problem();
@@ -64,6 +66,7 @@ async fn follow<T: Send + Sync + 'static>(
             }
             is_new
         });
+
         let report = status.borrow_and_update().report.clone();
         let rejected = report.iter().filter_map(|((_, name), state)| {
             let Outcome::Rejected(error) = &state.outcome else {
@@ -73,6 +76,7 @@ async fn follow<T: Send + Sync + 'static>(
             Some(format!("version {version} of {name} is rejected: {error}"))
         });
         problems.send_replace(problem.into_iter().chain(rejected).collect());
+
         tokio::select! {
             changed = watched.changed() => drop(changed?),
             Ok(()) = status.changed() => {}

@@ -43,6 +43,7 @@ impl Member {
             token_file: token_file.to_owned(),
             control_plane: control_plane.clone(),
         };
+
         let renewed = credentials.clone();
         let renewal = async move { renewed.keep_renewed(|key| applicant.apply(key)).await };
         Ok(Self {
@@ -60,6 +61,7 @@ impl Member {
             .client_config()
             .with_client_cert_resolver(read_identity(&identity, &identity)?);
         config.alpn_protocols = vec![b"h2".to_vec()];
+
         let tls = TlsConnector::from(Arc::new(config));
         let connect = async |endpoint: &Endpoint| -> Result<_> {
             let stream = TcpStream::connect(endpoint.address()).await?;
@@ -67,6 +69,7 @@ impl Member {
             let name = host_name(CONTROL_PLANE).try_into()?;
             Ok(tls.connect(name, stream).await?)
         };
+
         let mut error = anyhow!("the control plane is not registered with https");
         for instance in self.control_plane.instances().await? {
             if let Some(endpoint) = instance.endpoint(&[Scheme::Https]) {

@@ -88,14 +88,17 @@ async fn compress(response: Response) -> Response {
             None => Error::of(&reasons::BAD_UPSTREAM_RESPONSE).with_source(error),
         }),
     };
+
     let bytes = match compressed {
         Ok(bytes) => bytes,
         Err(error) => return error.into_response(),
     };
     head.headers
         .insert(header::CONTENT_LENGTH, bytes.len().into());
+
     let encoding = HeaderValue::from_static("gzip");
     head.headers.insert(header::CONTENT_ENCODING, encoding);
+
     // A client that resumes a download would mix compressed and plain bytes.
     head.headers.remove(header::ACCEPT_RANGES);
     Response::from_parts(head, Body::from(bytes))
@@ -117,6 +120,7 @@ fn is_compressible(response: &Response) -> bool {
     if length.is_some_and(|bytes| bytes < BYTES_MIN as u64) {
         return false;
     }
+
     let (mut length, mut has_text) = (length, false);
     for (name, value) in response.headers() {
         match *name {
@@ -128,6 +132,7 @@ fn is_compressible(response: &Response) -> bool {
             _ => {}
         }
     }
+
     has_text
         && response.status() != StatusCode::NOT_MODIFIED
         && length.is_some_and(|bytes| (BYTES_MIN as u64..=BYTES_MAX as u64).contains(&bytes))
@@ -164,6 +169,7 @@ pub fn accepts_gzip(headers: &HeaderMap) -> bool {
             _ => {}
         }
     }
+
     let controls = || headers.get_all(header::CACHE_CONTROL).iter();
     gzip.or(others).unwrap_or(false) && !controls().any(integrity::has_no_transform)
 }
@@ -233,6 +239,7 @@ mod tests {
             }
             assert_eq!(is_compressible(&response), expected, "{bytes} {headers:?}");
         }
+
         let stream = Body::from_stream(futures_util::stream::pending::<io::Result<Vec<u8>>>());
         let mut response = Response::new(stream);
         response

@@ -124,10 +124,12 @@ mod tests {
     fn former_names_still_compile() {
         let context = Record::begin(&http::Request::new(()));
         context.note_route("/");
+
         let _context: Option<record::Record> = None;
         let _types: Option<(Serving, Chained<()>, Outgoing<()>)> = None;
         assert!(context.failure().is_none() && context.began().elapsed().as_secs() < 60);
         record::inject(&mut http::HeaderMap::new());
+
         let _route = lifecycle::note_route;
         assert_eq!(table::http_of_grpc(Code::NotFound), 404);
         assert_eq!(table::grpc_of_error(404, ""), Code::NotFound);

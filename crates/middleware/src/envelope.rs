@@ -78,6 +78,7 @@ impl<T: Serialize> IntoResponse for Success<T> {
         };
         let mut response = Response::new(Body::from(body));
         *response.status_mut() = self.status;
+
         let headers = response.headers_mut();
         headers.insert(
             header::CONTENT_TYPE,

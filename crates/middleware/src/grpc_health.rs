@@ -134,6 +134,7 @@ mod tests {
         };
         let watch = async |name| service.watch(request(name)).await.unwrap().into_inner();
         let mut known = watch("example.UserService").await;
+
         let mut unknown = watch("blah").await;
         let next = |stream: &mut BoxStream<'static, Result<HealthCheckResponse, Status>>| {
             let next = stream.next().now_or_never()?;
@@ -144,11 +145,14 @@ mod tests {
             next(&mut unknown),
             Some(Some(ServingStatus::ServiceUnknown))
         );
+
         health.set("database", Err("no answer".to_owned()));
         assert_eq!(next(&mut known), Some(Some(ServingStatus::NotServing)));
         assert_eq!([next(&mut known), next(&mut unknown)], [None, None]);
+
         let checked = service.check(request("")).await.unwrap().into_inner();
         assert_eq!(checked.status(), ServingStatus::NotServing);
+
         let error = service.check(request("blah")).await.unwrap_err();
         assert_eq!(error.code(), Code::NotFound);
         health.set(DRAINING, Err("the process is stopping".to_owned()));

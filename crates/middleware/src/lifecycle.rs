@@ -128,6 +128,7 @@ async fn readiness(State(health): State<Health>) -> Response {
             .map(|(name, state)| (name, text(state)))
             .collect(),
     };
+
     let status = if ready {
         StatusCode::OK
     } else {

@@ -167,6 +167,7 @@ mod tests {
                 interval: interval.as_nanos() as u64,
                 full_from: HashMap::new(),
             };
+
             let mut now = 0;
             for step in 0..2000 {
                 // On average, about as many uses as are allowed for three keys.

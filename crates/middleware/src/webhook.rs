@@ -60,13 +60,17 @@ mod tests {
             let keys = WebhookKeys::parse(secrets).unwrap();
             keys.signatures(id, 1_614_265_330, body)
         };
+
         let (old, new) = ("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "A".repeat(32));
         let expected = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
         assert_eq!(signatures(old), expected);
+
         let both = format!("{} {expected}", signatures(&new));
         assert_eq!(signatures(&format!("{new} {old}")), both);
+
         let unpadded = "A".repeat(43);
         assert_eq!(signatures(&unpadded), signatures(&format!("{unpadded}=")));
+
         for secrets in ["", " ", "whsec_YQ==", &format!("{old} ?")] {
             assert!(WebhookKeys::parse(secrets).is_err(), "{secrets}");
         }

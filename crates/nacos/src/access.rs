@@ -91,9 +91,11 @@ impl Guard {
                 requirements.push(required);
             }
         }
+
         if is_named && requirements.iter().all(|it| !it.needs_token) {
             return Ok(Rights::All);
         }
+
         let token = token.ok_or_else(|| Error::of(&TOKEN_MISSING))?;
         let identity = self.authenticator.verify(token).await?;
         let is_admin = identity.has_scope(ADMIN);
@@ -102,6 +104,7 @@ impl Guard {
         if !is_named && !is_admin && !is_limited {
             return Err(Error::of(&SCOPE_MISSING).with_metadata("scope", ADMIN));
         }
+
         let is_write = !method.is_safe() && path != LISTEN_TO_CONFIGS.path;
         Ok(match is_limited {
             true => {
@@ -203,6 +206,7 @@ pub(crate) async fn authorize(
         None => nacos_token(&guard, &parts, content.clone()).await,
     };
     let token = found.as_ref().ok().cloned().flatten();
+
     let hosts = RequestHosts::new(&parts.uri, &parts.headers);
     let rights = guard.rights(&parts.method, parts.uri.path(), &hosts, token.as_deref());
     let mut rights = rights.await;
@@ -218,10 +222,12 @@ pub(crate) async fn authorize(
                 .await;
         }
     }
+
     // A failed login refuses the request only if its path needs a token.
     if rights.is_err() {
         found?;
     }
+
     let rights = rights.map_err(|error| match error.code() {
         // Clients of Nacos log in again after this status.
         401 if is_nacos_token && token.is_some() => {
@@ -233,6 +239,7 @@ pub(crate) async fn authorize(
         }
         _ => error,
     })?;
+
     parts.extensions.insert(rights);
     Ok(next
         .run(Request::from_parts(parts, Body::from(content)))
@@ -249,12 +256,14 @@ async fn nacos_token(guard: &Guard, parts: &Parts, content: Bytes) -> Result<Opt
     if let Some(token) = params.condition(TOKEN)? {
         return Ok(Some(token));
     }
+
     let account = params
         .take_optional("username")
         .zip(params.take_optional("password"));
     let Some((name, password)) = account.or_else(|| basic(&parts.headers)) else {
         return Ok(None);
     };
+
     let (token, _ttl) = login::token(
         &guard.authenticator,
         &name,

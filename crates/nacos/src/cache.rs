@@ -61,6 +61,7 @@ impl<K: Clone + Eq + Hash, V> Cache<K, V> {
             *requested_at = now;
             return Ok(value.clone());
         }
+
         if now >= entries.swept_at + SWEEP_INTERVAL {
             entries.swept_at = now;
             entries.values.retain(|_, (value, requested_at)| {
@@ -70,6 +71,7 @@ impl<K: Clone + Eq + Hash, V> Cache<K, V> {
         if entries.values.len() >= self.limit {
             return Err(Error::of(self.full).into());
         }
+
         let value = Arc::new(create()?);
         entries.values.insert(key.clone(), (value.clone(), now));
         Ok(value)

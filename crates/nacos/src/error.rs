@@ -139,6 +139,7 @@ pub fn etag(version: u64) -> HeaderValue {
 /// contain values, so clients may see them.
 fn to_service_error(error: catena_config::Error) -> Error {
     use catena_config::Error as Config;
+
     let public = |code| Error::new(code, error.reason(), error.to_string());
     match &error {
         Config::BadName { .. } => public(400),
@@ -207,6 +208,7 @@ mod tests {
         let error = to_service_error(refused);
         assert_eq!((error.code(), error.reason()), (422, "CONFIG_INVALID"));
         assert_eq!(error.violations()[0].field, "server.port");
+
         let unreadable = |line| catena_config::Error::Unreadable {
             document: "main".to_owned(),
             line,
@@ -217,11 +219,13 @@ mod tests {
             let error = to_service_error(unreadable(line));
             assert_eq!(error.violations()[0].field, field);
         }
+
         let absent = catena_config::Error::Absent {
             what: "document",
             name: "x".to_owned(),
         };
         assert_eq!(to_service_error(absent).code(), 404);
+
         let away = to_service_error(catena_config::Error::Closed);
         assert_eq!((away.code(), away.retry_after()), (503, Some(RETRY_AFTER)));
     }

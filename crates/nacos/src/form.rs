@@ -33,6 +33,7 @@ impl Form {
         if body.is_empty() {
             return Ok(form);
         }
+
         if kind.starts_with("multipart/") {
             let request = Request::from_parts(parts.clone(), Body::from(body));
             form.multipart = Some(Multipart::from_request(request, &()).await?);
@@ -54,6 +55,7 @@ impl Form {
                 "a parameter has an invalid percent-encoding, or is neither in UTF-8 nor in the charset of Content-Type",
             )
         })?;
+
         for (name, value) in pairs {
             // Some clients send a parameter both in the query and in the body.
             if self.values.get(&name).is_some_and(|first| *first != value) {
@@ -78,8 +80,10 @@ impl Form {
 fn in_declared_encoding(bytes: &[u8], content_type: &str) -> Option<Vec<(String, String)>> {
     let label = content_type.split("charset=").nth(1)?.split(';').next()?;
     let encoding = Encoding::for_label(label.trim_matches('"').as_bytes())?;
+
     // Otherwise the fault is a bare `%`: the sender has not encoded its values.
     percent_decode(bytes).decode_utf8().err()?;
+
     let decode = |part: &[u8]| {
         let part = Vec::from_iter(
             part.iter()
@@ -92,6 +96,7 @@ fn in_declared_encoding(bytes: &[u8], content_type: &str) -> Option<Vec<(String,
                 .into_owned(),
         )
     };
+
     let pairs = bytes.split(|byte| *byte == b'&').map(|pair| {
         let mut parts = pair.splitn(2, |byte| *byte == b'=');
         Some((

@@ -49,6 +49,7 @@ async fn log_in(
             (UNCHECKED.0.to_owned(), UNCHECKED.1),
         ),
     };
+
     // No account can use Nacos' API for users and roles.
     Ok(Json(
         json!({"accessToken": token, "tokenTtl": ttl.as_secs(), "globalAdmin": false, "username": name}),
@@ -73,6 +74,7 @@ pub(crate) async fn token(
             ));
         }
     }
+
     let login = authenticator.log_in_without_session(
         name,
         password,

@@ -54,9 +54,11 @@ pub(crate) async fn all(app: &App) -> Result<Vec<(String, Record)>> {
             serde_json::from_slice(&pair.value).unwrap_or_default(),
         );
     }
+
     for id in folders(&*kv, "/config/v1/").await? {
         found.entry(id).or_default();
     }
+
     for id in folders(&*kv, "/registry/v1/").await? {
         // The registry has other names for ids with capitals.
         if !found
@@ -67,6 +69,7 @@ pub(crate) async fn all(app: &App) -> Result<Vec<(String, Record)>> {
         }
     }
     found.retain(|id, _| id != PUBLIC && id != app.namespace() && AppName::new(id, SHARED).is_ok());
+
     let public = Record {
         name: None,
         description: Some("Default Namespace".to_owned()),
@@ -93,6 +96,7 @@ async fn folders(kv: &dyn Kv, prefix: &'static str) -> Result<Vec<String>> {
         keys_only: true,
         ..request::get_prefix(prefix)
     };
+
     let mut names = Vec::new();
     while let Some(pair) = records::read(kv, range.clone()).await?.pop() {
         range.key = match records::name(&pair, prefix).split_once('/') {
@@ -146,6 +150,7 @@ async fn list(state: Shared, mut params: Params) -> Result<Response> {
     if params.take_flag("checkNamespaceIdExist")? {
         return check(state, params).await;
     }
+
     let (State((app, nacos)), mut list) = (state, Vec::new());
     for found in all(&app).await? {
         if params
@@ -186,15 +191,18 @@ async fn write(State((app, _)): Shared, method: Method, mut params: Params) -> R
         &mut params,
         &Ulid::generate().to_string().to_ascii_lowercase(),
     )?;
+
     let name = params.take_any(&["namespaceName", "namespaceShowName"]);
     let name = name.ok_or_else(|| refused("namespaceName", "is required"))?;
     let record = Record {
         name: Some(name),
         description: params.take_optional("namespaceDesc"),
     };
+
     if method == Method::PUT && find(&app, &id).await?.is_none() {
         return Ok(NO_NAMESPACE.response(StatusCode::NOT_FOUND));
     }
+
     let change = |old: Option<Record>| {
         (id != PUBLIC && (old.is_none() || method == Method::PUT)).then(|| record.clone())
     };

@@ -87,6 +87,7 @@ pub(crate) async fn update<T: Serialize + DeserializeOwned>(
         else {
             return Ok(false);
         };
+
         let new = new.map_err(Error::internal)?;
         if new.len() > BYTES_MAX {
             let message = format!("metadata and descriptions can have {BYTES_MAX} bytes");
@@ -94,6 +95,7 @@ pub(crate) async fn update<T: Serialize + DeserializeOwned>(
                 .with_message(message)
                 .into());
         }
+
         let operations = also
             .iter()
             .cloned()

@@ -126,6 +126,7 @@ pub(crate) fn counts_as(method: &str, path: &str) -> Vec<FixedRoute> {
     } else {
         path
     };
+
     let find = |method: &str, path: &str| {
         ALL.iter()
             .find(|it| (it.route.method, it.route.path) == (method, path))
@@ -133,6 +134,7 @@ pub(crate) fn counts_as(method: &str, path: &str) -> Vec<FixedRoute> {
     let Some(own) = find(method, pattern) else {
         return Vec::new();
     };
+
     let first = find(method, own.operation.path).filter(|it| is_same(it.operation, own.operation));
     let first = first.or_else(|| find(own.operation.method, own.operation.path));
     let all = std::iter::successors(first, |it| {

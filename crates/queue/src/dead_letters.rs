@@ -78,6 +78,7 @@ async fn take(queue: &dyn Queue, topic: &str, group: &str, is_replay: bool) -> R
     if wanted == 0 {
         return Ok(0);
     }
+
     let mut subscription = queue
         .subscribe(&topic_of(topic, group), REPLAY_GROUP)
         .await?;
@@ -89,6 +90,7 @@ async fn take(queue: &dyn Queue, topic: &str, group: &str, is_replay: bool) -> R
         group,
     )
     .await;
+
     subscription.close().await;
     taken
 }
@@ -111,6 +113,7 @@ async fn take_from(
                 .insert(ONLY_FOR.to_owned(), group.to_owned());
             messages.push(message);
         }
+
         if !messages.is_empty() {
             if let Some(queue) = replay_to {
                 queue.publish(&messages).await?;

@@ -57,6 +57,7 @@ impl Redis {
             connection: Arc::new(Mutex::new(connection)),
             availability: Arc::new(availability),
         };
+
         // The first call opens the connection, so that no request has to wait for that.
         let first = redis.clone();
         tokio::spawn(async move {
@@ -130,6 +131,7 @@ impl Redis {
         if !self.availability.permits_call() {
             return None;
         }
+
         let started = Instant::now();
         match timeout(limit, call).await {
             Ok(Ok(value)) => {
@@ -231,6 +233,7 @@ mod tests {
     async fn a_refused_password_is_sent_again() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
+
         // Only the first connection is refused.
         let replies = iter::once("-ERR refused\r\n").chain(iter::repeat("+OK\r\n"));
         tokio::spawn(async move {
@@ -247,6 +250,7 @@ mod tests {
                 });
             }
         });
+
         let url = RedisUrl::from(format!("redis://:secret@{address}"));
         let client = Redis::connect(&url).unwrap();
         let accepted = async {
@@ -260,6 +264,7 @@ mod tests {
                 sleep(Duration::from_millis(50)).await;
             }
         };
+
         let accepted = timeout(Duration::from_secs(60), accepted).await;
         accepted.expect("the client does not connect again");
     }

@@ -224,6 +224,7 @@ impl Controller {
                 .plan
                 .region(&self.region)
                 .is_some();
+
             let mut has_more = false;
             if is_listed && self.leads().is_some() {
                 let result = logins.round().await.map(|more| has_more = more);
@@ -246,6 +247,7 @@ impl Controller {
                 let read = read.map(|snapshot| shared.snapshot = snapshot);
                 shared.reading.record("cannot read the global store", read);
             }
+
             if let (Some(snapshot), Some(_)) = (snapshot, self.leads()) {
                 let (held, reported, decided) = tokio::join!(
                     self.hold_lease(&snapshot),
@@ -266,6 +268,7 @@ impl Controller {
         let Some(region) = snapshot.next_writer().filter(|it| it.name == self.region) else {
             return Ok(());
         };
+
         let lease = match &snapshot.writer {
             None => {
                 self.global
@@ -281,6 +284,7 @@ impl Controller {
             }
             Some(_) => return Ok(()),
         };
+
         let writer = Writer {
             region: self.region.clone(),
             gateway: region.gateway.clone().unwrap_or_default(),
@@ -314,6 +318,7 @@ impl Controller {
                 },
             }
         };
+
         let is_new = *lease == 0 || self.global.lease_renew(*lease).await?.ttl <= 0;
         let current = match is_new {
             true => {
@@ -324,6 +329,7 @@ impl Controller {
             }
             false => *lease,
         };
+
         if is_new || snapshot.reports.get(&self.region) != Some(&report) {
             let key = key(
                 self.app.namespace(),
@@ -378,6 +384,7 @@ impl Controller {
                 let written = write(&*local, vec![leads], vec![put]).await;
                 storing.record("cannot write the status of the regions", written.map(drop));
             }
+
             let prefix = problems_prefix(namespace);
             let first = local.range(RangeRequest {
                 limit: 1,
@@ -401,6 +408,7 @@ impl Controller {
             shared.snapshot = stored.snapshot.clone();
             shared.snapshot.state.plan = plan;
         }
+
         let plan = &shared.snapshot.state.plan;
         let problem = match shared.reading.problem() {
             problem if !problem.is_empty() => problem,
@@ -410,6 +418,7 @@ impl Controller {
             ),
             none => none,
         };
+
         Status {
             region: self.region.clone(),
             global_endpoints: self.global_endpoints.clone(),
@@ -431,6 +440,7 @@ impl Controller {
                 "check --region-name",
                 is_listed.then_some(()).ok_or_else(unknown),
             );
+
             let is_stale = status.stale_since_ms.is_some();
             let view = View::new(
                 &self.region,
@@ -443,6 +453,7 @@ impl Controller {
                 self.lags.reset();
                 self.view.send_replace(Arc::new(view));
             }
+
             for row in status.rows() {
                 for (state, is_set) in [
                     ("down", row.health == Health::Down),

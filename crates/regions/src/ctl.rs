@@ -33,6 +33,7 @@ pub(crate) fn command() -> Command {
                     .help("Make the change; without this flag, it is only shown"),
             )
     };
+
     Command::new("region")
         .about("List the regions, and move their traffic by hand")
         .subcommand_required(true)
@@ -78,6 +79,7 @@ pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String> {
     if command == "overwrite" {
         return overwrite(&*app.kv(), app.namespace(), flags.get_flag("yes")).await;
     }
+
     let snapshot = || async { Snapshot::read(&*app.kv(), app.namespace()).await };
     // The store of a region is asked first, because it answers without a quorum.
     let local = Status::read(app).await?;
@@ -88,6 +90,7 @@ pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String> {
         };
         return Ok(list(&status, flags.get_flag("json")));
     }
+
     let name = flags
         .get_one::<String>("region")
         .context("expected a region")?;
@@ -106,6 +109,7 @@ pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String> {
         }
         None => bail!(NO_REGIONS),
     }
+
     let next = with_drained(&snapshot, &name.to_ascii_lowercase(), command == "drain")?;
     if next == snapshot {
         return Ok(format!(
@@ -113,6 +117,7 @@ pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String> {
             if command == "drain" { "" } else { "not " }
         ));
     }
+
     let outcome = match flags.get_flag("yes") {
         true => {
             let is_written = snapshot
@@ -169,6 +174,7 @@ pub(crate) fn with_drained(snapshot: &Snapshot, name: &str, is_drained: bool) ->
         "{name} is not a region with a gateway: expected one of {}",
         names.join(", ")
     );
+
     let mut next = snapshot.clone();
     if !is_drained {
         next.state.drained.remove(name);
@@ -196,9 +202,11 @@ pub(crate) fn preview(before: &Snapshot, after: &Snapshot) -> String {
             old.name, old.clients_go_to, new.clients_go_to
         );
     }
+
     if text.is_empty() {
         text += "no clients move\n";
     }
+
     let writer = after
         .next_writer()
         .and_then(|next| new.iter().find(|it| it.name == next.name));
@@ -233,6 +241,7 @@ fn list(status: &Status, is_json: bool) -> String {
             serde_json::json!({"regions": rows, "problem": status.problem})
         );
     }
+
     let head = [
         "REGION",
         "HEALTH",
@@ -242,6 +251,7 @@ fn list(status: &Status, is_json: bool) -> String {
         "MIRROR",
         "PROBLEM",
     ];
+
     let cells = rows.iter().map(|it| {
         let or_dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
         let also = if it.is_drained && it.health == Health::Down {
@@ -249,6 +259,7 @@ fn list(status: &Status, is_json: bool) -> String {
         } else {
             ""
         };
+
         [
             it.name.clone(),
             format!("{}{also}", it.health.text()),
@@ -263,6 +274,7 @@ fn list(status: &Status, is_json: bool) -> String {
             it.problem.clone(),
         ]
     });
+
     let text = match rows.is_empty() {
         true => format!("{NO_REGIONS}\n"),
         false => table(&Vec::from_iter(

@@ -58,6 +58,7 @@ impl Snapshot {
             plan: plan.clone(),
             ..State::default()
         };
+
         let observers = plan.regions.iter().map(|it| &it.name);
         let reporting = observers
             .filter(|it| self.reports.contains_key(*it))
@@ -72,6 +73,7 @@ impl Snapshot {
             if is_agreed(Vote::Down) || (was_down && !is_agreed(Vote::Up)) {
                 next.down.insert(name.clone());
             }
+
             next.drained.extend(self.state.drained.get(name).cloned());
             if !self.reports.contains_key(name) {
                 let known = self.state.silent_since_ms.get(name).copied();

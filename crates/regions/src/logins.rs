@@ -113,6 +113,7 @@ impl Side {
             min_mod_revision: since.map_or(0, |it| it + 1),
             ..request::get_prefix(self.prefix.clone())
         });
+
         let found = found.await?;
         let entries = found.kvs.iter().map(|it| it.view());
         let entries = Vec::from_iter(entries.map(|it| (it.key.slice(self.prefix.len()..), it)));
@@ -145,6 +146,7 @@ impl Copier {
         if Instant::now() < *due {
             return Ok(false);
         }
+
         let (mut page, known) =
             tokio::try_join!(self.source.page(start, None), self.target.page(start, None))?;
         // The target's page can end earlier. `copy` looks the keys after it up.
@@ -154,6 +156,7 @@ impl Copier {
             .collect();
         page.entries
             .retain(|(name, it)| generation(&it.value) > known.get(name).copied().flatten());
+
         let has_more = self.copy_all(&page.entries).await? && page.next.is_some();
         self.sweep = match page.next {
             Some(next) => (next, Instant::now()),
@@ -184,23 +187,27 @@ impl Copier {
         if generation(&entry.value) <= old.as_ref().and_then(|it| generation(&it.value)) {
             return Ok(false);
         }
+
         let (id, keys) = (entry.lease, false);
         let remaining = (self.source.kv).lease_time_to_live(LeaseTimeToLiveRequest { id, keys });
         let ttl = remaining.await?.ttl;
         if ttl < COPIED_TTL_SECS_MIN {
             return Ok(false);
         }
+
         let lease = target.lease_grant(request::grant(ttl)).await?.id;
         let put = PutRequest {
             lease,
             ..request::put(key.clone(), entry.value.clone())
         };
+
         let revision = old.as_ref().map_or(0, |it| it.mod_revision);
         let written = target.txn(TxnRequest {
             compare: vec![request::modified_at(key, revision)],
             success: vec![put.op()],
             failure: Vec::new(),
         });
+
         let written = written.await;
         let unused = match &written {
             Ok(response) if response.succeeded => old.map(|it| it.lease),

@@ -87,11 +87,13 @@ impl Mirror {
         if is_source || (has_data && stored.is_none()) {
             joined.prefixes.extend(head.prefixes.iter().cloned());
         }
+
         let is_outdated = has_data && (1..joined.version).contains(&head.version);
         ensure!(
             !is_outdated || snapshot.is_writer(&self.region),
             "the copy in the global store is older than the keys of this region: waiting for the writer to replace it"
         );
+
         joined.version = joined.version.max(head.version);
         match is_source || is_outdated {
             true => self.record(&joined, stored.as_ref(), leads).await?,
@@ -100,10 +102,12 @@ impl Mirror {
                     .await?
             }
         }
+
         if !has_data {
             let mark = request::put(key(&self.namespace, "mirrored"), "").op();
             write(&*self.local, vec![leads.clone()], vec![mark]).await?;
         }
+
         match (snapshot.is_writer(&self.region), is_source) {
             (true, true) => self.push(snapshot, joined.version).await,
             // A step of its own, so that the operator can correct a plan with which each push fails.
@@ -171,6 +175,7 @@ impl Mirror {
         self.refresh(snapshot, &snapshot.head.prefixes).await?;
         let mut batches = self.own.batches_from(&self.copy);
         let own_key = self.first_own_key(&batches, joined);
+
         let new = snapshot
             .head
             .prefixes
@@ -180,10 +185,12 @@ impl Mirror {
         if own_key.is_none() {
             joined.accept_waiting();
         }
+
         self.record(joined, stored, leads).await?;
         for batch in &mut batches {
             batch.retain(|(key, _)| joined.covers(key));
         }
+
         let mut batches = Batches(batches.into_iter().filter(|it| !it.is_empty()).collect());
         while let Some(batch) = batches.0.pop_front() {
             let operations = self.own.operations(&batch);
@@ -195,6 +202,7 @@ impl Mirror {
                 Err(error) => self.refused = self.refused.take().or(batches.split(batch, error)?),
             }
         }
+
         match own_key {
             Some(key) => bail!(
                 "this region has keys of its own, such as {key:.200}: to replace them with those of {}, run \
@@ -213,19 +221,23 @@ impl Mirror {
             self.has_data().await?,
             "the store of this region has lost its data"
         );
+
         // Other regions leave a new prefix alone until all of its keys have arrived.
         let is_known = |prefix: &String| snapshot.head.prefixes.contains(prefix);
         let is_left_out =
             |it: &String| self.own.left_out.contains_key(it) || self.copy.left_out.contains_key(it);
         prefixes.retain(|it| is_known(it) || !is_left_out(it));
+
         let mut complete = Head {
             source: self.region.clone(),
             prefixes,
             version: snapshot.head.version,
         };
+
         // It keeps the version, so that other regions leave an outdated copy alone until it is complete.
         let mut partial = complete.clone();
         partial.prefixes.retain(is_known);
+
         let mut revision = snapshot.revisions.head;
         let mut batches = Batches(self.copy.batches_from(&self.own).into());
         while let Some(batch) = batches.0.pop_front() {
@@ -238,9 +250,11 @@ impl Mirror {
                 Err(error) => self.refused = self.refused.take().or(batches.split(batch, error)?),
             }
         }
+
         if revision != snapshot.revisions.head || complete.version < version.max(1) {
             complete.version = now_ms().max(version.saturating_add(1));
         }
+
         if snapshot.head != complete {
             // The copies of prefixes that are no longer mirrored.
             let is_removed = |old: &&String| {
@@ -249,6 +263,7 @@ impl Mirror {
                     .iter()
                     .any(|it| it.starts_with(*old) || old.starts_with(it))
             };
+
             let removed = snapshot.head.prefixes.iter().filter(is_removed);
             let removed =
                 removed.map(|it| request::delete_prefix(format!("{}{it}", self.copy.root)).op());

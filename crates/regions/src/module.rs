@@ -114,6 +114,7 @@ impl Module for RegionModule {
             &controller.region,
             controller.view.subscribe(),
         );
+
         let global: Arc<dyn Kv> = Arc::new(global_store::connect(context, MIRROR_TIMEOUT)?);
         let logins = Logins::new(app.namespace(), &app.kv(), &global);
         let mirror = Mirror::new(region, app.namespace(), app.kv(), global);
@@ -122,6 +123,7 @@ impl Module for RegionModule {
             let server = super::dns::Server::bind(app, &address, region, view.clone()).await?;
             context.spawn(server.run());
         }
+
         let routes = Router::new().route("/serving", get(async move || serving(&view.borrow())));
         let served = context.serve_with_documents(
             Service::new(REGION).http(routes),

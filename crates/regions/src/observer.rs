@@ -70,6 +70,7 @@ impl Observer {
     pub(crate) async fn probe(&mut self, plan: &Plan, roots: &Roots) {
         self.0
             .retain(|name, _| plan.with_gateways().any(|it| it.name == *name));
+
         let probes = plan
             .with_gateways()
             .map(|it| probe(it, plan.probe.path(), roots));
@@ -81,6 +82,7 @@ impl Observer {
                 Instant::now(),
                 plan.probe.recover_after(),
             );
+
             match (changed, result) {
                 (None, _) => {}
                 (Some(_), Ok(())) => tracing::info!(region, "the probes of a region succeed"),
@@ -102,6 +104,7 @@ async fn probe(region: &Region, path: &str, roots: &Roots) -> Result<()> {
         &region.name,
         Vec::from_iter(region.endpoint()),
     );
+
     let options = ChannelOptions {
         health: None,
         tls: Some(TlsOptions {
@@ -111,12 +114,14 @@ async fn probe(region: &Region, path: &str, roots: &Roots) -> Result<()> {
         connect_timeout: PROBE_INTERVAL,
         ..ChannelOptions::default()
     };
+
     let client = HttpClient::new(
         service,
         stream::iter([Change::fixed([instance])]),
         None,
         options,
     );
+
     let response = timeout(
         PROBE_INTERVAL,
         client.send(Request::get(path).body(Body::empty())?),

@@ -99,10 +99,12 @@ impl Plan {
             (REGIONS_MIN..=REGIONS_MAX).contains(&self.regions.len()),
             "regions: expected {REGIONS_MIN} to {REGIONS_MAX} entries; for two regions, add a witness, which has only a name"
         );
+
         for (index, region) in self.regions.iter_mut().enumerate() {
             let checked = region.check(self.dns.is_some());
             checked.with_context(|| format!("regions.{index}"))?;
         }
+
         let names = self.regions.iter().map(|it| &it.name);
         ensure_unique(names, "the name")?;
         ensure_unique(
@@ -117,15 +119,18 @@ impl Plan {
             self.with_gateways().next().is_some(),
             "regions: expected a region with a gateway"
         );
+
         let networks = self.regions.iter().map(|it| it.networks.len());
         ensure!(
             networks.sum::<usize>() <= NETWORKS_MAX,
             "regions: expected at most {NETWORKS_MAX} networks"
         );
+
         for name in self.regions.iter().flat_map(|it| &it.fallback) {
             let is_known = self.with_gateways().any(|it| it.name == *name);
             ensure!(is_known, "fallback: {name} is not a region with a gateway");
         }
+
         self.probe.check().context("probe")?;
         self.dns
             .as_mut()
@@ -136,6 +141,7 @@ impl Plan {
             self.mirror.len() <= LIST_MAX,
             "mirror: expected at most {LIST_MAX} prefixes"
         );
+
         for prefix in &self.mirror {
             for own in [format!("/{KEY_ROOT}/"), "/databases/".to_owned()] {
                 ensure!(
@@ -171,11 +177,13 @@ impl Region {
             ensure!(!name.is_empty(), "expected a name");
             *name = region_name(name).map_err(|expected| anyhow!("{name:?}: {expected}"))?;
         }
+
         let Some(url) = &mut self.gateway else {
             let has_more = self.addresses.len() + self.networks.len() + self.fallback.len() > 0;
             ensure!(!has_more, "addresses, networks and fallback need a gateway");
             return Ok(());
         };
+
         let expected =
             "gateway: expected a URL without a user or a path, such as https://eu.example.com";
         let endpoint = endpoint(url).context(expected)?;
@@ -187,6 +195,7 @@ impl Region {
             (usize::from(has_dns)..=ADDRESSES_MAX).contains(&self.addresses.len()),
             "addresses: expected 1 to {ADDRESSES_MAX} IP addresses"
         );
+
         if let Some(text) = self
             .addresses
             .iter()
@@ -242,6 +251,7 @@ impl Dns {
             let is_label = |it: &str| {
                 (1..=63).contains(&it.len()) && it.bytes().all(is_plain) && !it.starts_with('-')
             };
+
             // The keys for CoreDNS and the mailbox of the zone add a label.
             let is_name = name.len() <= 180
                 && name.split('.').all(is_label)
@@ -251,10 +261,12 @@ impl Dns {
                 "{name:?} is not a domain name such as shop.example.com"
             );
         }
+
         ensure!(
             (usize::from(self.coredns.is_none())..=LIST_MAX).contains(&self.name_servers.len()),
             "name-servers: expected 1 to {LIST_MAX} names, as in the NS records of the parent zone"
         );
+
         let zone = format!(".{}", self.name);
         if let Some(name) = self
             .name_servers
@@ -263,6 +275,7 @@ impl Dns {
         {
             bail!("name-servers: {name} is inside the zone, which has no address for it");
         }
+
         if let Some(path) = &mut self.coredns {
             *path = format!("/{}", path.trim_matches('/'));
             ensure!(path.len() > 1, "coredns: expected a path such as /skydns");
@@ -278,6 +291,7 @@ fn endpoint(url: &str) -> Option<Endpoint> {
         "https" => (Scheme::Https, 443),
         _ => return None,
     };
+
     let has_path = url.path_and_query().is_some_and(|it| it != "/");
     let authority = url
         .authority()

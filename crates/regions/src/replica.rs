@@ -63,6 +63,7 @@ impl Replica {
                 bytes = total;
                 Ok(found)
             });
+
             match fitting {
                 Ok(found) => entries.extend(found),
                 Err(error) if error.is::<catena_client::Error>() && !is_refusal(&error) => {
@@ -93,9 +94,11 @@ impl Replica {
         });
         let listed = listed.await?;
         ensure!(!listed.more, "it has more than {KEYS_MAX} keys");
+
         if *revision == 0 {
             *revision = listed.header.map_or(0, |it| it.revision);
         }
+
         let (mut entries, mut changed_since) = (BTreeMap::new(), i64::MAX);
         let found = listed.kvs.iter().map(|it| it.view());
         for found in found.filter(|it| it.lease == 0) {
@@ -106,12 +109,14 @@ impl Replica {
                 Some(_) | None => changed_since = changed_since.min(found.mod_revision),
             }
         }
+
         if changed_since < i64::MAX {
             let changed = kv.range(RangeRequest {
                 revision: *revision,
                 min_mod_revision: changed_since,
                 ..range
             });
+
             let changed = changed.await?;
             let found = changed.kvs.iter().map(|it| it.view());
             for found in found.filter(|it| it.lease == 0) {
@@ -142,16 +147,19 @@ impl Replica {
                 changes.push((key.clone(), Some(entry.clone())));
             }
         }
+
         for prefix in self.left_out.keys().chain(source.left_out.keys()) {
             changes.retain(|(key, _)| !key.starts_with(prefix.as_bytes()));
         }
         changes.sort_by_key(revision);
+
         let size =
             |(key, entry): &Change| key.len() + entry.as_ref().map_or(0, |it| it.value.len());
         let fits = |batch: &[Change], group: &[Change]| {
             batch.len() + group.len() <= BATCH_CHANGES_MAX
                 && batch.iter().chain(group).map(size).sum::<usize>() <= BATCH_BYTES_MAX
         };
+
         let mut batches: Vec<Vec<Change>> = Vec::new();
         let groups = changes.chunk_by(|a, b| revision(a) == revision(b));
         for group in groups.flat_map(|it| it.chunks(BATCH_CHANGES_MAX)) {
@@ -205,6 +213,7 @@ impl Batches {
             let key = key.escape_ascii().to_string();
             return Ok(Some(format!("the key {key:.200} is not mirrored: {error}")));
         }
+
         // Keys that were written together are separated last.
         let middle = batch.len() / 2;
         let borders =

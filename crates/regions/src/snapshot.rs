@@ -112,6 +112,7 @@ impl Snapshot {
         let found = global.range(request::get_prefix(prefix.clone())).await?;
         let (mut snapshot, mut revisions) = (Self::default(), Revisions::default());
         revisions.store = found.header.map_or(0, |it| it.revision);
+
         for found in found.kvs.iter().map(|it| it.view()) {
             match &*String::from_utf8_lossy(found.key.get(prefix.len()..).unwrap_or_default()) {
                 "state" => {
@@ -135,6 +136,7 @@ impl Snapshot {
                 }
             }
         }
+
         Ok(Self {
             revisions,
             ..snapshot
@@ -162,6 +164,7 @@ impl Snapshot {
                 .map(|(key, value)| request::put(key, value).op()),
         );
         success.push(request::put(key.clone(), encode(new)).op());
+
         let txn = TxnRequest {
             compare: vec![request::modified_at(key, self.revisions.state)],
             success,
@@ -183,6 +186,7 @@ impl State {
         else {
             return records;
         };
+
         let name = Vec::from_iter(dns.name.rsplit('.')).join("/");
         for region in self.serving() {
             for (index, address) in region.addresses().enumerate() {

@@ -115,6 +115,7 @@ impl Status {
             let destination = state
                 .destination(region)
                 .filter(|_| region.gateway.is_some());
+
             let voters = snapshot.voters(&state.plan, name, Vote::Down);
             let report = snapshot.reports.get(name);
             Row {

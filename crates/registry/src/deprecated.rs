@@ -72,15 +72,18 @@ mod tests {
         assert_eq!(RegState::Draining.as_str(), "draining");
         assert_eq!(channel::Limit::default(), channel::Limit::Default);
         assert_eq!(balance::Otherwise::default(), balance::Otherwise::Fail);
+
         let views: Vec<balance::SlotView> = balance::Balancer::new(balance::Options::default())
             .slots()
             .collect();
         let keys: Vec<balance::Key> = views.iter().map(|view| view.key).collect();
         assert!(keys.is_empty());
+
         let _body: Option<channel::AnswerBody> = None;
         let settings = crate::ServiceSettings::default();
         let options = balance::Options::default();
         assert_eq!(options.overlaid(&settings), (options.clone(), Ok(())));
+
         let instance = Instance::new(ServiceName::new("user").unwrap(), "a", Vec::new());
         assert!(Layout::Native.shows(&instance));
         assert!(balance::Selector::default().admits(&instance));

@@ -69,6 +69,7 @@ impl Registry {
             .map(DiskCache::open)
             .transpose()?;
         let disk_cache = disk_cache.map(Arc::new);
+
         let (status_sender, status) = store::status_channel();
         let closing = CancellationToken::new();
         let context = StoreContext {
@@ -78,6 +79,7 @@ impl Registry {
             counters: Arc::new(Counters::default()),
             closing: closing.clone(),
         };
+
         let registry = Self {
             inner: Arc::new(Inner {
                 store: context,
@@ -89,6 +91,7 @@ impl Registry {
                 _closing: closing.drop_guard(),
             }),
         };
+
         let area = Area::Settings.services_prefix(&registry.inner.options.namespace);
         let key = area.unwrap_or_default();
         registry.spawn_until_closed(store::monitor(registry.kv(), key.into(), status_sender));
@@ -255,6 +258,7 @@ impl Registry {
             self.inner.store.status.clone(),
             self.inner.disk_cache.clone(),
         );
+
         let followed_services = self.inner.followed_services.clone();
         let sender = service_watch.views();
         self.spawn_until_closed(async move {
@@ -313,10 +317,12 @@ impl Registry {
             if self.inner.store.closing.is_cancelled() {
                 return Err(Error::Closed);
             }
+
             // A ULID prints in upper case, and names are in lower case.
             if instance.id.parse::<Ulid>().is_ok() {
                 instance.id.make_ascii_lowercase();
             }
+
             instance.check()?;
             if options.layouts.is_empty() {
                 return Err(Error::BadInstance {
@@ -325,6 +331,7 @@ impl Registry {
                     reason: "no layout is given".to_owned(),
                 });
             }
+
             // The store refuses a transaction that writes a key twice.
             let mut seen = BTreeSet::new();
             options.layouts.retain(|layout| seen.insert(*layout));
@@ -335,6 +342,7 @@ impl Registry {
                 instance.registered_at_ms = catena_runtime::unix_millis();
             }
             instance.revision = 0;
+
             let (ttl, on_conflict) = (options.ttl, options.on_conflict);
             let (commands, received) = mpsc::channel(COMMANDS_MAX);
             let store = self.inner.store.clone();
@@ -347,6 +355,7 @@ impl Registry {
                 state: state.clone(),
             });
             self.inner.tasks.spawn(task.run().boxed());
+
             let pending = |state: &RegistrationState| {
                 matches!(state, RegistrationState::Registering { attempt: 0, .. })
             };
@@ -362,6 +371,7 @@ impl Registry {
                 | RegistrationState::Draining
                 | RegistrationState::Deregistered => None,
             };
+
             if let Some((key, holder_epoch)) = conflict
                 && on_conflict == OnConflict::Fail
             {

@@ -45,11 +45,13 @@ impl Registry {
         self.for_each_registration(|service, id, _, state| {
             states.push([service, id, state.as_str()].map(str::to_owned));
         });
+
         let samples = states.iter().map(|[service, id, state]| {
             ([("service", &**service), ("id", id), ("state", state)], 1)
         });
         let help = "state of each registration of this process: 1 for the current state";
         write_samples(text, "catena_registration_state", help, samples);
+
         for (name, help, value) in [
             (
                 "failures",
@@ -71,8 +73,10 @@ impl Registry {
             let name = format!("catena_registration_{name}_total");
             write_samples(text, &name, help, [([], value.load(Ordering::Relaxed))]);
         }
+
         let (help, up) = ("whether the store is reachable", self.is_store_up().into());
         write_samples(text, "catena_registry_store_up", help, [([], up)]);
+
         let followed_services = self.followed_services();
         let gauges: [(&str, &str, Gauge); 3] = [
             ("instances", "known instances of a followed service", |s| {
@@ -89,6 +93,7 @@ impl Registry {
                 |s| s.skipped as u64,
             ),
         ];
+
         for (name, help, value) in gauges {
             let samples = followed_services
                 .iter()
@@ -113,6 +118,7 @@ fn unready(state: &RegistrationState, ttl: Duration, now: Instant) -> Option<Str
             since, last_error, ..
         } => ("has been lost", since, last_error),
     };
+
     let time = now.duration_since(*since);
     let reason = error.as_ref().map(|error| format!(": {error}"));
     (time > ttl).then(|| {
@@ -139,12 +145,14 @@ mod tests {
             attempt: 3,
             last_error: Some(catena_client::Error::Deadline.into()),
         };
+
         let ttl = Duration::from_secs(10);
         assert_eq!(unready(&lost, ttl, since + ttl), None);
         assert_eq!(
             unready(&lost, ttl, since + 2 * ttl).as_deref(),
             Some("has been lost for 20 s: context deadline exceeded")
         );
+
         let held = RegistrationState::Conflict {
             since,
             key: "/k".to_owned(),

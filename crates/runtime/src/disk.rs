@@ -102,6 +102,7 @@ pub struct SystemDisk;
 impl Disk for SystemDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         use std::os::unix::fs::OpenOptionsExt;
+
         let mut options = fs::OpenOptions::new();
         options.read(true).mode(0o600);
         match mode {

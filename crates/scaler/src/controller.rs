@@ -103,6 +103,7 @@ impl Controller {
                 (Role::Standby, _) => services.values_mut().for_each(|it| it.record.desired = 0),
                 _ => {}
             }
+
             let leads = match role {
                 Role::Leader(leads) if term.as_ref() == Some(&leads) => Some(leads),
                 _ => None,
@@ -151,6 +152,7 @@ impl Controller {
                 .flat_map(|it| it.targets())
                 .any(|it| wanted.contains(&it.0))
         };
+
         let mut load = Load::default();
         if uses(&[Metric::RequestsPerSecond, Metric::QueueLag]) {
             match timeout(
@@ -166,10 +168,12 @@ impl Controller {
                 }
             }
         }
+
         let times = match uses(&[Metric::Cpu]) {
             true => spawn_blocking(CpuTimes::read).await.ok(),
             false => None,
         };
+
         for (service, scaled) in services.iter_mut() {
             let lacks_policy = policies.of(service).is_none();
             if std::mem::replace(&mut scaled.lacks_policy, lacks_policy) && lacks_policy {
@@ -177,6 +181,7 @@ impl Controller {
             }
         }
         self.utilization.reset();
+
         for policy in &policies.0 {
             let service = &policy.service;
             let Scaled {
@@ -186,12 +191,14 @@ impl Controller {
                 missing,
                 ..
             } = services.entry(service.clone()).or_default();
+
             let cores = times.as_ref().map(|it| pool.cores(it)).unwrap_or_default();
             let samples = |metric| match policy.targets().find(|it| it.0 == metric) {
                 Some((Metric::Cpu, _)) => cores.clone(),
                 Some((Metric::QueueLag, target)) => pool.shares(load.lag(service, target)),
                 _ => pool.shares(load.rate(service)),
             };
+
             let decision = decider.decide(policy, catena_util::now_ms(), record.desired, &samples);
             for (input, average) in decision
                 .inputs
@@ -203,6 +210,7 @@ impl Controller {
                     .with_label_values(&[service, input.metric.name()]);
                 gauge.set((100.0 * average / input.target).round() as i64);
             }
+
             if decision.from != decision.to {
                 tracing::info!(
                     service,
@@ -212,6 +220,7 @@ impl Controller {
                     "scaling"
                 );
             }
+
             (record.service, record.min, record.max) = (service.clone(), policy.min, policy.max);
             *missing = decision
                 .inputs
@@ -245,6 +254,7 @@ impl Controller {
             pool.resize(service, most.min(record.desired as usize), &self.launcher);
             record.scaler.clone_from(&self.id);
             record.ready = pool.ready() as u32;
+
             pool.problem(record.desired as usize)
                 .clone_into(&mut record.problem);
             if let (Some(metric), "", 1..) = (missing, &*record.problem, record.ready) {
@@ -253,12 +263,14 @@ impl Controller {
                     metric.name()
                 );
             }
+
             for (state, count) in [("desired", record.desired), ("ready", record.ready)] {
                 self.instances
                     .with_label_values(&[service, state])
                     .set(count.into());
             }
         }
+
         for scaled in services.values_mut().filter(|it| it.record != it.written) {
             if let Some(leads) = &leads {
                 match timeout(QUERY_TIMEOUT, scaled.record.write(&self.app, leads.clone())).await {
@@ -268,6 +280,7 @@ impl Controller {
             }
             scaled.written = scaled.record.clone();
         }
+
         services
             .retain(|_, it| it.written.desired > 0 || it.record.desired > 0 || !it.pool.is_empty());
     }

@@ -43,12 +43,14 @@ pub(crate) async fn run(app: &App, flags: &ArgMatches) -> Result<String, StartEr
             false => services(&records),
         });
     };
+
     let record = records.iter().find(|it| it.service == *service);
     let unknown = || {
         StartError::Setting(format!(
             "{service} is not scaled: `catena ctl scale` lists the services"
         ))
     };
+
     let record = record.ok_or_else(unknown)?;
     Ok(match is_json {
         true => format!("{:#}", serde_json::json!(record)),
@@ -65,6 +67,7 @@ fn services(records: &[Record]) -> String {
         "SERVICE", "READY", "DESIRED", "MIN", "MAX", "LOAD", "SCALER", "PROBLEM",
     ]
     .map(str::to_owned);
+
     let rows = records.iter().map(|it| {
         let [ready, desired, min, max] =
             [it.ready, it.desired, it.min, it.max].map(|count| count.to_string());

@@ -56,6 +56,7 @@ impl CustomMetrics {
             let text = format!("this scaler has only the metrics of the namespace {own}");
             return Err((StatusCode::NOT_FOUND, text));
         }
+
         let policy = self
             .policies
             .borrow()
@@ -65,11 +66,13 @@ impl CustomMetrics {
             let mut targets = policy.targets().filter(|it| METRICS.contains(&it.0));
             Some((targets.find(|it| it.0.name() == name)?, policy))
         });
+
         let unknown = format!("the scaler's documents have no policy for {service} with {name}");
         let ((metric, target), policy) = found.ok_or((StatusCode::NOT_FOUND, unknown))?;
         if metric == Metric::Schedule {
             return Ok(policy.scheduled(catena_util::now_ms()).into());
         }
+
         let missing = |text| (StatusCode::SERVICE_UNAVAILABLE, text);
         let load = Load::read(&self.collector, self.period).await;
         let load = load.map_err(|error| missing(error.to_string()))?;

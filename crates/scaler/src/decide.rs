@@ -119,6 +119,7 @@ impl Decider {
             },
             _ => Input::new(metric, target, current, &samples(metric)),
         };
+
         let inputs: Vec<Input> = policy.targets().map(input).collect();
         let highest = inputs.iter().filter_map(|it| it.recommended).max();
         let mut result = (highest.unwrap_or(0), Reason::Load);
@@ -129,6 +130,7 @@ impl Decider {
                 result
             }
         };
+
         let at_most = |result: (u32, Reason), count, reason| {
             if count < result.0 {
                 (count, reason)
@@ -136,10 +138,12 @@ impl Decider {
                 result
             }
         };
+
         result = at_least(result, policy.min, Reason::Minimum);
         if inputs.iter().any(|it| it.recommended.is_none()) {
             result = at_least(result, current, Reason::MissingMetric);
         }
+
         let recent = self.remember(policy, now_ms, current, result.0);
         result = at_least(result, recent.min(current), Reason::Stabilization);
         result = at_most(
@@ -147,6 +151,7 @@ impl Decider {
             self.growth_limit(now_ms, current).max(policy.min),
             Reason::Growth,
         );
+
         let (to, reason) = at_most(result, policy.max, Reason::Maximum);
         self.increases
             .push_back((now_ms, to.saturating_sub(current)));
@@ -196,6 +201,7 @@ impl Input {
             } else {
                 (instances - known).max(0.0)
             };
+
             // Rounding errors must not turn a whole number into the next one.
             let needed = sum / target + missing - 1e-9;
             match (needed - instances).abs() > TOLERANCE * instances
@@ -205,6 +211,7 @@ impl Input {
                 false => current,
             }
         });
+
         Self {
             metric,
             average,

@@ -31,6 +31,7 @@ pub(crate) fn read_commands(path: Option<String>) -> Result<BTreeMap<String, Ent
     let Some(path) = path else {
         return Ok(BTreeMap::new());
     };
+
     let invalid = |problem: String| format!("cannot use --scaler-commands {path}: {problem}");
     let text = catena_text::read_file(&path).map_err(|error| invalid(error.to_string()))?;
     let entries: BTreeMap<String, Entry> =
@@ -49,6 +50,7 @@ pub(crate) fn read_commands(path: Option<String>) -> Result<BTreeMap<String, Ent
                 "{name}.scheme: expected http, https, grpc or grpcs"
             )));
         }
+
         if entry
             .health
             .as_ref()
@@ -83,6 +85,7 @@ impl Launcher {
                 .iter()
                 .filter(|it| it.is_local() && !it.is_entry_point())
         };
+
         if let Some(entry) = self.commands.get(service) {
             self.register(&mut command, service, id, entry)?;
         } else if let Some(module) = built_in().find(|it| it.registered_name() == service) {
@@ -107,6 +110,7 @@ impl Launcher {
                 ),
             }
         }
+
         Ok(Program::start(
             &mut command,
             self.stop_timeout + DRAIN_TIME,
@@ -137,6 +141,7 @@ impl Launcher {
         let port = free
             .with_context(|| format!("cannot find a free port on {}", self.host))?
             .port();
+
         let store = STORE_SETTINGS
             .iter()
             .filter_map(|name| self.values.given(name));
@@ -145,6 +150,7 @@ impl Launcher {
             text.replace("{host}", &self.host)
                 .replace("{port}", &port.to_string())
         };
+
         command
             .envs(store.map(|it| (it.variable(), &it.text)))
             .envs([("HOST", self.host.clone()), ("PORT", port.to_string())])

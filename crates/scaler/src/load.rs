@@ -56,6 +56,7 @@ impl Load {
             }
             values.into_values()
         };
+
         let partitions = by_topic("catena_queue_partitions").reduce(f64::max)?;
         Some(
             by_topic("catena_queue_lag")

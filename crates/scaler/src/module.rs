@@ -161,6 +161,7 @@ impl Module for ScalerModule {
                 "--scaler-{name} has no use with --scaler-kubernetes, which starts no processes"
             )));
         }
+
         let (documents, policies) = watch::channel(None);
         let metrics = CustomMetrics {
             collector: Client::new(app),
@@ -168,6 +169,7 @@ impl Module for ScalerModule {
             namespace: settings.get(&KUBERNETES_NAMESPACE),
             period: 2 * settings.get(&INTERVAL),
         };
+
         let service = Service::new(SCALER).http(metrics.routes());
         let (service, controller) = match settings.get(&KUBERNETES) {
             // The API server has no token. It checks the rights of its own clients.
@@ -179,6 +181,7 @@ impl Module for ScalerModule {
             ),
             false => (service, Some(new_controller(context, policies)?)),
         };
+
         let served = context.serve_with_documents(service, Policies::read, move |_, it| {
             documents.send_replace(Some(it.tables.clone()));
         });
@@ -219,6 +222,7 @@ fn new_controller(
             --registry embedded";
         return Err(StartError::Setting(problem.to_owned()));
     }
+
     let unknown = |error| StartError::Setting(format!("cannot find this program's file: {error}"));
     let launcher = Launcher {
         program: std::env::current_exe().map_err(unknown)?,
@@ -229,6 +233,7 @@ fn new_controller(
         start_timeout: settings.get(&START_TIMEOUT),
         stop_timeout: settings.get(&STOP_TIMEOUT),
     };
+
     let (metrics, mut options) = (app.metrics(), RegistryOptions::default());
     app.namespace().clone_into(&mut options.namespace);
     Ok(Controller {

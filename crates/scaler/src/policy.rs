@@ -98,6 +98,7 @@ impl Policy {
         if !(1..=self.max).contains(&self.min) || self.max > COUNT_MAX {
             return Err(format!("expected 1 <= min <= max <= {COUNT_MAX}"));
         }
+
         // Kubernetes counts in thousandths.
         if let Some((metric, _)) = self.targets().find(|it| !(0.001..=1e9).contains(&it.1)) {
             return Err(format!(
@@ -108,12 +109,14 @@ impl Policy {
         if self.min < self.max && self.targets().next().is_none() {
             return Err("expected cpu, requests-per-second, queue-lag or schedule".to_owned());
         }
+
         if self.scale_down_after > SCALE_DOWN_AFTER_MAX {
             return Err("scale-down-after: expected at most 1h".to_owned());
         }
         if self.schedule.len() > COUNT_MAX as usize {
             return Err(format!("schedule: expected at most {COUNT_MAX} periods"));
         }
+
         for (number, entry) in (1..).zip(&self.schedule) {
             let period = Period::new(entry).and_then(|period| match period.min <= self.max {
                 true => Ok(period),
@@ -143,6 +146,7 @@ impl Policies {
         if policies.len() > COUNT_MAX as usize {
             return Err(format!("expected at most {COUNT_MAX} entries"));
         }
+
         let complete = |(service, mut policy): (String, Policy)| {
             policy.service.clone_from(&service);
             policy

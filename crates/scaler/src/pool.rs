@@ -52,6 +52,7 @@ impl Pool {
     pub(crate) fn resize(&mut self, service: &str, count: usize, launcher: &Launcher) {
         while self.stopping.try_join_next().is_some() {}
         self.reap(service, PAUSE_MAX.max(launcher.start_timeout));
+
         while self.processes.len() > count {
             let unready = self
                 .processes
@@ -59,11 +60,13 @@ impl Pool {
                 .rposition(|it| !self.callable.contains(&it.id));
             self.stop(unready.unwrap_or(self.processes.len() - 1));
         }
+
         let missing = count - self.processes.len();
         self.vacancies.truncate(missing);
         let mut pauses = vec![Duration::ZERO; missing - self.vacancies.len()];
         let is_due = |it: &mut Vacancy| it.since.elapsed() >= it.pause;
         pauses.extend(self.vacancies.extract_if(.., is_due).map(|it| it.pause));
+
         for pause in pauses {
             let id = format!("scaled-{:08x}", rand::random::<u32>());
             match launcher.start(service, &id) {
@@ -79,6 +82,7 @@ impl Pool {
                 Err(error) => self.vacate(service, format!("{error:#}"), pause),
             }
         }
+
         if self.ready() >= count {
             self.problem.clear();
         }
@@ -92,6 +96,7 @@ impl Pool {
             let Some(Ok(status)) = process.program.wait().now_or_never() else {
                 continue;
             };
+
             let has_worked =
                 process.started.elapsed() >= stable || (process.was_up && status.success());
             let earlier = match has_worked {

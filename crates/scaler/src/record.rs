@@ -137,6 +137,7 @@ impl Record {
             .next()
             .into_iter()
             .flatten();
+
         let is_prevented = !matches!(decision.reason, Reason::Load | Reason::Minimum);
         if is_change(&decision)
             || (is_prevented && !since_change.any(|it| it.reason == decision.reason))

@@ -124,6 +124,7 @@ fn schedule_raises_the_minimum_in_its_periods() {
         {"from": "12:00Z", "until": "15:00Z", "min": 3},
         {"from": "2027-01-06T00:00:00Z", "until": "2027-01-06T02:00:00+01:00", "min": 9},
     ]}));
+
     let policy = policy.unwrap();
     for (hour, expected) in [
         (11, 0),
@@ -142,6 +143,7 @@ fn schedule_raises_the_minimum_in_its_periods() {
             "hour {hour}"
         );
     }
+
     let record = run(&policy, vec![None; 13 * 240]);
     assert_eq!(changes(&record), [(0, 2), (12 * 3600, 3)]);
 }

@@ -68,6 +68,7 @@ pub(crate) async fn compact(server: &Server, revision: i64, mode: &'static str) 
         physical: false,
     };
     tracing::info!(revision, mode, "starting auto compaction");
+
     let began = server.runtime.clock.now();
     let failure = match server.propose(Request::Compact(request)).await {
         Ok(outcome) => outcome
@@ -77,6 +78,7 @@ pub(crate) async fn compact(server: &Server, revision: i64, mode: &'static str) 
             .map(|error| error.to_string()),
         Err(status) => Some(status.message().to_owned()),
     };
+
     let took = server.runtime.clock.now().saturating_sub(began);
     match failure {
         None => tracing::info!(revision, mode, ?took, "completed auto compaction"),

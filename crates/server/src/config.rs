@@ -239,10 +239,12 @@ mod tests {
         assert_eq!(config.quota(), Some(2_147_483_648));
         config.election = Duration::from_millis(100);
         assert_eq!(config.min_lease_ttl_secs(), 1);
+
         config.election = Duration::from_millis(10_000);
         assert_eq!(config.min_lease_ttl_secs(), 15);
         config.quota_bytes = -1;
         assert_eq!(config.quota(), None);
+
         (config.snapshot_count, config.catchup_entries) = (0, 7);
         assert_eq!(
             (config.proposals_max(), config.proposals_keep()),

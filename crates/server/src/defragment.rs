@@ -31,6 +31,7 @@ impl Server {
             "defragmenting"
         );
         self.node.defragment().await?;
+
         let after = self.reader.sizes();
         let difference =
             |size: fn(&Sizes) -> u64| size(&after).cast_signed() - size(&before).cast_signed();
@@ -55,15 +56,18 @@ impl Server {
         let Some(disk) = dir.and_then(|dir| rustix::fs::statvfs(dir).ok()) else {
             return Ok(());
         };
+
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         if free < self.space_for_copy() {
             // A compaction that still runs makes the copy smaller.
             self.reader.compaction_done(self.reader.compacted()).await;
         }
+
         let needed = self.space_for_copy();
         if free >= needed {
             return Ok(());
         }
+
         Err(Fatal::Engine(format!(
             "a defragmentation needs {} MiB of free disk space, but {} has {} MiB",
             needed.div_ceil(1 << 20),

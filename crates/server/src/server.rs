@@ -275,6 +275,7 @@ impl Server {
                     }
                 }
             }
+
             let leader = leadership.borrow_and_update().leader;
             if leader.is_some() && leader != last_leader {
                 self.metrics.leader_changes.inc();

@@ -49,13 +49,16 @@ impl Server {
             }
             return Err(status);
         }
+
         let outcome = self.propose_for(caller, request).await?;
         let response = outcome.result.map_err(to_status)?;
         self.metrics.mvcc.count(&response);
+
         // The store contains the write already, so its cost is not added again.
         if cost > 0 && !self.has_space_for(0) {
             return Err(Box::pin(self.raise_no_space()).await);
         }
+
         let header = self.header_with_term(outcome.revision, outcome.position.term);
         Ok((response, header))
     }
@@ -106,6 +109,7 @@ impl Server {
             if let Some(audited) = &mut audited {
                 audited.set_identity(&identity);
             }
+
             // A member that has not yet applied that authentication is enabled ignores credentials.
             // The store then refuses the command, and the member proposes it again with them.
             let copy =
@@ -183,11 +187,13 @@ impl Server {
                 quota_size_bytes = self.config.quota(),
                 "message exceeded backend quota; raising alarm"
             );
+
             let raise = Request::Alarm(pb::AlarmRequest {
                 action: pb::alarm_request::AlarmAction::Activate.into(),
                 member_id: alarm.member_id,
                 alarm: alarm.alarm,
             });
+
             // If this fails, the next request tries again. The client gets the error in any case.
             if let Err(error) = self.propose(raise).await {
                 tracing::warn!(error = error.message(), "failed to raise alarm");

@@ -32,6 +32,7 @@ impl Alarms {
             member_id: request.member_id,
             alarm: request.alarm,
         };
+
         let alarm_key = (request.member_id, request.alarm);
         let (alarms, change) = match AlarmAction::try_from(request.action) {
             Ok(AlarmAction::Get) => (self.list(request.alarm), None),
@@ -44,6 +45,7 @@ impl Alarms {
             }
             _ => (Vec::new(), None),
         };
+
         let header = None;
         (pb::AlarmResponse { header, alarms }, change)
     }
@@ -64,6 +66,7 @@ impl Alarms {
         if self.active.is_empty() {
             return Ok(());
         }
+
         let touches_data = match request {
             Request::Put(_)
             | Request::DeleteRange(_)
@@ -77,6 +80,7 @@ impl Alarms {
             | Request::Auth(_)
             | Request::ClusterVersion(_) => false,
         };
+
         if touches_data && self.is_active(AlarmType::Corrupt) {
             return Err(Error::Corrupt);
         }

@@ -79,6 +79,7 @@ pub fn import(
         changes: Vec::new(),
         bytes: 0,
     };
+
     let mut current_revision = 0;
     for bucket in IMPORTED_BUCKETS {
         copier.copy_bucket(file, bucket, |key, _| {
@@ -89,6 +90,7 @@ pub fn import(
             Ok(true)
         })?;
     }
+
     copier.copy_bucket(file, Bucket::Auth, |key, _| Ok(!auth::is_token_key(key)))?;
     copier.copy_bucket(file, Bucket::Meta, |key, value| {
         if !IMPORTED_META_KEYS.contains(&key) {
@@ -99,11 +101,13 @@ pub fn import(
         current_revision = current_revision.max(compacted.0.main);
         Ok(true)
     })?;
+
     if new_cluster.revision_bump > 0 {
         for change in bump_revision(current_revision, new_cluster.revision_bump)? {
             copier.push(change)?;
         }
     }
+
     for change in cluster_records(new_cluster) {
         copier.push(change)?;
     }
@@ -134,9 +138,11 @@ fn cluster_records(new_cluster: &NewCluster) -> Vec<Change> {
             .collect(),
         ..Members::default()
     };
+
     let records = members
         .records()
         .map(|(bucket, key, value)| Change::Put(bucket, key, value));
+
     let membership = (Some(new_cluster.position), new_cluster.membership.clone());
     let meta = [
         meta_bucket::cluster_id(new_cluster.cluster_id),
@@ -233,6 +239,7 @@ mod tests {
             key: "b".into(),
             ..Default::default()
         };
+
         let grant = pb::LeaseGrantRequest { id: 7, ttl: 100 };
         let requests = [
             Request::LeaseGrant(grant),
@@ -241,6 +248,7 @@ mod tests {
             put("a", 7),
             Request::DeleteRange(delete),
         ];
+
         let outcomes = store
             .apply(Entry {
                 position: Position { term: 9, index: 99 },

@@ -223,6 +223,7 @@ mod tests {
             id,
             peer_urls: vec![format!("http://m{of}:2380")],
         };
+
         let again = MemberChange::Bootstrap {
             cluster_id: 8,
             members: vec![],
@@ -239,6 +240,7 @@ mod tests {
             (MemberChange::Promote { id: 1 }, Error::NotLearner),
             (again, Error::MemberExists),
         ];
+
         for (change, error) in cases {
             let mut members = sample();
             assert_eq!(members.change(&change), Err(error), "{change:?}");
@@ -279,6 +281,7 @@ mod tests {
             records[3],
             (Bucket::MembersRemoved, "4".into(), "removed".into())
         );
+
         let mut restored = Members {
             cluster_id: Some(7),
             ..Members::default()

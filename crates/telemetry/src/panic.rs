@@ -140,6 +140,7 @@ mod tests {
         let Ok(panic_case) = env::var(PANIC_CASE) else {
             return;
         };
+
         install_hook();
         match panic_case.as_str() {
             "caught" => assert!(catch(|| panic!("a handler's")).is_err()),
@@ -155,6 +156,7 @@ mod tests {
             }
             other => unreachable!("unknown case {other}"),
         }
+
         // Reached only if the process was not aborted.
         process::exit(0);
     }

@@ -69,6 +69,7 @@ pub fn normalize_arguments(
     let mut rest = arguments.into_iter().map(Into::<OsString>::into).peekable();
     let mut words = Vec::from_iter(rest.next().map(Some));
     let mut globals: Vec<&Arg> = Vec::new();
+
     // The index of each list and switch in `words`.
     let mut places = BTreeMap::new();
     while let Some(word) = rest.next_if(|word| word != "--") {
@@ -76,6 +77,7 @@ pub fn normalize_arguments(
         let (flag, attached) = text
             .split_once('=')
             .map_or((text, None), |(flag, value)| (flag, Some(value)));
+
         let mut known = command.get_arguments().chain(globals.iter().copied());
         let argument = flag
             .strip_prefix("--")
@@ -89,6 +91,7 @@ pub fn normalize_arguments(
                 );
                 command = subcommand;
             }
+
             let has_value =
                 attached.is_none() && argument.is_some_and(|it| it.get_action().takes_values());
             let value =
@@ -96,11 +99,13 @@ pub fn normalize_arguments(
             words.extend([Some(word), value]);
             continue;
         };
+
         let is_value =
             |next: &OsString| next.to_str().is_some_and(|next| kind.takes(next, command));
         let value = attached
             .map(str::to_owned)
             .or_else(|| rest.next_if(is_value)?.into_string().ok());
+
         let place = *places.entry(flag.to_owned()).or_insert(words.len());
         words.push(None);
         match (kind, value) {

@@ -48,6 +48,7 @@ impl fmt::Display for Table {
             let columns: Vec<String> = widths.iter().map(|width| "─".repeat(width + 2)).collect();
             format!("{left}{}{right}", columns.join(middle))
         };
+
         let titles = self.titles.iter().zip(&widths);
         let titles: Vec<String> = titles
             .map(|(title, width)| format!(" {title:^width$} "))
@@ -57,6 +58,7 @@ impl fmt::Display for Table {
         if !self.rows.is_empty() {
             writeln!(f, "{}", border("├", "┼", "┤"))?;
         }
+
         for row in &self.rows {
             let cells = row.iter().zip(&widths);
             let cells: Vec<String> = cells
@@ -73,6 +75,7 @@ pub fn humanized(bytes: u64) -> String {
     if bytes < 10 {
         return format!("{bytes} B");
     }
+
     let mut size = bytes as f64;
     let mut unit = "B";
     for larger in ["kB", "MB", "GB", "TB", "PB", "EB"] {
@@ -82,6 +85,7 @@ pub fn humanized(bytes: u64) -> String {
         size /= 1000.0;
         unit = larger;
     }
+
     let size = (size * 10.0 + 0.5).floor() / 10.0;
     match size < 10.0 {
         true => format!("{size:.1} {unit}"),

@@ -22,6 +22,7 @@ pub fn bytes(text: &str) -> Result<u64, ValueError> {
     if let plain @ (Ok(_) | Err(ValueError::Range)) = unsigned(text) {
         return plain;
     }
+
     let lower = trim(text).to_ascii_lowercase();
     let (number, unit) = split_number(&lower).ok_or(SIZE)?;
     let power = |letter: &str| Some("kmgt".find(letter)? as i32 + 1);
@@ -31,6 +32,7 @@ pub fn bytes(text: &str) -> Result<u64, ValueError> {
         Some((letter, "" | "i" | "ib")) => power(letter).map(|power| 1024_f64.powi(power)),
         _ => None,
     };
+
     let size = (number * factor.ok_or(SIZE)?).round();
     match size < u64::MAX as f64 {
         true => Ok(size as u64),

@@ -26,6 +26,7 @@ pub fn nanoseconds(text: &str) -> Result<i64, ValueError> {
     if rest == "0" {
         return Ok(0);
     }
+
     let mut total = 0.0_f64;
     loop {
         let (number, unit, more) = split_time(rest).ok_or(TIME)?;
@@ -35,6 +36,7 @@ pub fn nanoseconds(text: &str) -> Result<i64, ValueError> {
             break;
         }
     }
+
     // Rounded, because 2.01 times 1e9 is slightly less than 2,010,000,000.
     let total = total.round();
     match total < i64::MAX as f64 {

@@ -93,6 +93,7 @@ pub(crate) fn parse(text: &str, allows_tls: bool) -> Result<MemberUrl, UrlError>
         None if ends_in_port(text) => ("http".to_owned(), text),
         None => return Err(UrlError::Scheme(given())),
     };
+
     let is_tls = matches!(scheme.as_str(), "https" | "unixs");
     match scheme.as_str() {
         _ if is_tls && !allows_tls => return Err(UrlError::Tls(scheme, given())),
@@ -104,6 +105,7 @@ pub(crate) fn parse(text: &str, allows_tls: bool) -> Result<MemberUrl, UrlError>
         }
         _ => return Err(UrlError::Scheme(given())),
     }
+
     let (address, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     let (host, port) = address
         .rsplit_once(':')
@@ -115,10 +117,12 @@ pub(crate) fn parse(text: &str, allows_tls: bool) -> Result<MemberUrl, UrlError>
     let (Some(host), Ok(port)) = (bare, port.parse()) else {
         return Err(UrlError::Address(given()));
     };
+
     // Even a single trailing slash is rejected, as in etcd.
     if !path.is_empty() {
         return Err(UrlError::Path(given()));
     }
+
     let socket = Url::http(host, port);
     Ok(MemberUrl { socket, is_tls })
 }

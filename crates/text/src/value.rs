@@ -60,10 +60,12 @@ fn magnitude(text: &str) -> Result<u64, ValueError> {
     if base == 10 && digits.contains(['.', 'e']) {
         return whole_decimal(digits);
     }
+
     let has_prefix = base != 10;
     let has_valid_underscores = !digits.contains("__")
         && !digits.ends_with('_')
         && (has_prefix || !digits.starts_with('_'));
+
     let digits: String = digits.chars().filter(|c| *c != '_').collect();
     let all_digits = digits.chars().all(|c| c.is_digit(base));
     if digits.is_empty() || !all_digits || !has_valid_underscores {
@@ -145,6 +147,7 @@ mod tests {
         ] {
             assert_eq!(unsigned(text), value, "{text:?}");
         }
+
         for (text, value) in [
             ("-9223372036854775808", Ok(i64::MIN)),
             ("9223372036854775808", Err(ValueError::Range)),

@@ -105,6 +105,7 @@ impl SignatureVerificationAlgorithm for Ecdsa {
                 })
             };
         }
+
         let verified = match self.0 {
             Curve::P256 => verify!(p256),
             Curve::P384 => verify!(p384),

@@ -45,11 +45,13 @@ fn normalized_signed_part(fields: &Fields<'_>) -> Option<Vec<u8>> {
         let is_valid = fields.optional.is_empty();
         return is_valid.then(|| der::encode(SEQUENCE, &[VERSION_3, content]));
     }
+
     let mut content = der::take(&mut &*fields.signed, SEQUENCE)?;
     content = content.strip_suffix(fields.optional)?;
     let mut optional = fields.optional;
     let mut list = der::take(&mut optional, EXTENSIONS)?;
     let mut extensions = der::take(&mut list, SEQUENCE)?;
+
     let (mut kept, mut is_changed) = (Vec::new(), false);
     while !extensions.is_empty() {
         let extension = der::take_whole(&mut extensions, SEQUENCE)?;
@@ -58,6 +60,7 @@ fn normalized_signed_part(fields: &Fields<'_>) -> Option<Vec<u8>> {
             false => kept.push(extension),
         }
     }
+
     (is_changed && optional.is_empty() && list.is_empty()).then(|| {
         let list = der::encode(EXTENSIONS, &[&der::encode(SEQUENCE, &kept)]);
         der::encode(SEQUENCE, &[content, &list])
@@ -93,6 +96,7 @@ pub(crate) fn verify(
     else {
         return Err(CertificateError::BadEncoding);
     };
+
     let algorithms = ALGORITHMS.all.iter().map(|algorithm| VerifyOriginal {
         algorithm: *algorithm,
         copy: copy_fields.signed,
@@ -101,6 +105,7 @@ pub(crate) fn verify(
     let algorithms: Vec<VerifyOriginal<'_>> = algorithms.collect();
     let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
         algorithms.iter().map(|algorithm| algorithm as _).collect();
+
     let parsed = EndEntityCert::try_from(&copy).map_err(certificate_error)?;
     let roots = &roots.roots;
     let path = parsed.verify_for_usage(&algorithms, roots, intermediates, now, usage, None, None);

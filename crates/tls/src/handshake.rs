@@ -16,6 +16,7 @@ pub fn handshake_failure(error: &io::Error, peer: &str) -> String {
             _ => error.to_string(),
         };
     };
+
     match cause {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             format!("{peer} does not use TLS")

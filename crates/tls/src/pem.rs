@@ -44,6 +44,7 @@ pub(crate) fn parse_certificates(file: &[u8]) -> Result<Vec<CertificateDer<'stat
             _ => {}
         }
     }
+
     match certificates.is_empty() {
         true => Err(missing("certificate", file)),
         false => Ok(certificates),
@@ -60,6 +61,7 @@ pub(crate) fn parse_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, Unusable>
             "the key is encrypted: remove the passphrase with `openssl pkey -in FILE -out NEW`",
         ));
     }
+
     match section.label.as_str() {
         label @ ("PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY") => {
             section.decode(label).ok_or_else(|| section.damaged("key"))
@@ -143,6 +145,7 @@ fn sections(file: &[u8]) -> Result<Vec<Section>, Unusable> {
     let mut parts = upper.split(BEGIN);
     let before = parts.next().unwrap_or_default();
     check_no_end(before, 1)?;
+
     let (mut offset, mut line) = (before.len(), 1 + line_breaks(before));
     let mut sections = Vec::new();
     for part in parts {
@@ -155,6 +158,7 @@ fn sections(file: &[u8]) -> Result<Vec<Section>, Unusable> {
                 "the BEGIN marker in line {line} has no matching END marker: the file is incomplete"
             )));
         };
+
         check_no_end(after, line + line_breaks(body))?;
         sections.push(Section {
             label: label.to_owned(),
@@ -194,6 +198,7 @@ fn text(file: &[u8]) -> String {
         // NUL bytes are the remains of UTF-16 that was appended to the file.
         _ => String::from_utf8_lossy(file).replace('\0', ""),
     };
+
     let text = text.replace('\u{feff}', "");
     let lines = text.split_inclusive(['\n', '\r']);
     let lines = lines.map(|line| match line.trim_start().starts_with('#') {

@@ -62,6 +62,7 @@ impl<T, E: fmt::Display> Reloader<T, E> {
         if let Some(known) = loaded.as_ref().filter(|known| known.versions == versions) {
             return Ok(Arc::clone(&known.value));
         }
+
         let error = match (self.read)() {
             Ok(value) => {
                 let value = Arc::new(value);
@@ -74,9 +75,11 @@ impl<T, E: fmt::Display> Reloader<T, E> {
             }
             Err(error) => error,
         };
+
         let Some(known) = loaded.as_mut() else {
             return Err(error);
         };
+
         // Every call tries again, but there is one warning for each change.
         if known.reported.as_ref() != Some(&versions) {
             warn!(%error, "cannot load changed TLS files, using the previous ones");
@@ -110,6 +113,7 @@ mod tests {
             fs::write(&new, text).unwrap();
             fs::rename(new, &path).unwrap();
         };
+
         let reads = Arc::new(AtomicUsize::new(0));
         let (file, counted) = (path.clone(), reads.clone());
         let number = Reloader::new(vec![path.clone()], move || {
@@ -118,16 +122,19 @@ mod tests {
             text.parse::<u32>().map_err(|error| error.to_string())
         });
         assert!(number.load().is_err());
+
         replace("1");
         assert_eq!(*number.load().unwrap(), 1);
         assert_eq!(*number.load().unwrap(), 1);
         assert_eq!(reads.load(Ordering::Relaxed), 2);
+
         for unusable in ["one", "two"] {
             replace(unusable);
             assert_eq!(*number.load().unwrap(), 1);
         }
         fs::remove_file(&path).unwrap();
         assert_eq!(*number.load().unwrap(), 1);
+
         // Of another length than the first file, whose inode it can have.
         replace("33");
         assert_eq!(*number.load().unwrap(), 33);

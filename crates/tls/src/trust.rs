@@ -91,9 +91,11 @@ impl Trust {
             certificates.sort_unstable_by(|a, b| a[..].cmp(&b[..]));
             certificates.dedup();
         }
+
         let mut roots = RootCertStore::empty();
         // System stores contain some certificates that are malformed.
         roots.add_parsable_certificates(certificates.iter().cloned());
+
         if roots.is_empty() {
             let reasons = found.errors.iter().map(|error| match &error.kind {
                 // Only these errors are sure not to quote a file.
@@ -169,6 +171,7 @@ impl Trust {
             let usage = KeyUsage::client_auth();
             end_entity::verify(certificate, intermediates, &self.roots, now, usage)
         };
+
         let clients = &self.clients;
         match clients.verify_client_cert(certificate, intermediates, now) {
             Ok(_) => Ok(()),
@@ -296,6 +299,7 @@ fn verify_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Resul
         (Some(found), Some((_, domain))) => found.eq_ignore_ascii_case(domain),
         _ => found.eq_ignore_ascii_case(&host),
     };
+
     match verify_alternative_name(certificate, name) {
         Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
             presented,

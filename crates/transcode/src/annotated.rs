@@ -61,6 +61,7 @@ pub fn read(
     let mut pool = DescriptorPool::global();
     let decoded = pool.decode_file_descriptor_set(descriptors);
     decoded.map_err(|error| format!("invalid gRPC descriptors: {error}"))?;
+
     let types = Arc::new(AnyTypes::new(pool.clone()));
     let mut routes = Vec::new();
     for name in grpc_services {
@@ -95,6 +96,7 @@ impl AnnotatedRoute {
         if let Some(field) = rule.path.field_names().find(is_missing) {
             return Err(format!("{} has no field {field:?}", input.full_name()));
         }
+
         let binding = Binding::of_rule(method.clone(), &rule, types.clone())?;
         if let Some(own) = own_paths
             .iter()
@@ -102,6 +104,7 @@ impl AnnotatedRoute {
         {
             return Err(format!("{} would hide the gateway's {own}", rule.path));
         }
+
         Ok(Self {
             service: service.to_owned(),
             label: rule.path.to_string().into(),
@@ -134,6 +137,7 @@ impl AnnotatedRoutes {
                     known.grpc_method, new.grpc_method, new.http_method, new.path
                 ));
             }
+
             let route = Arc::new(route);
             similar.push(route.clone());
             self.routes.push(route);
@@ -154,6 +158,7 @@ impl AnnotatedRoutes {
             return None;
         }
         matching.sort_by_cached_key(|route| route.rule.path.priority());
+
         // Every WebSocket begins with GET, whatever the annotation says.
         let accepts = |route: &AnnotatedRoute| {
             route.rule.accepts(request.method())

@@ -101,6 +101,7 @@ impl Binding {
         let (request, response) =
             bodies.map_or(("*", ""), |bodies| (&bodies.request, &bodies.response));
         let response_field = body_field(&output, response)?;
+
         // Each message of a WebSocket is a whole message in JSON.
         let is_websocket = method.is_client_streaming();
         let body = match body_field(&input, request)? {
@@ -113,6 +114,7 @@ impl Binding {
             BodyTarget::Message => Some(input.clone()),
             BodyTarget::Field(field) => single_message(field),
         };
+
         let sent = response_field
             .as_ref()
             .map_or(Some(output.clone()), single_message);
@@ -125,6 +127,7 @@ impl Binding {
         let takes_http_body = is_http_body(&received);
         let has_resource =
             matches!(body, BodyTarget::Field(_)) && received.is_some() && !takes_http_body;
+
         let path = Uri::try_from(format!("/{}", method_name(&method)));
         let status = match option(&method, "http_status").and_then(|value| value.as_u32()) {
             None | Some(0 | 200) => StatusCode::OK,
@@ -135,6 +138,7 @@ impl Binding {
             Some(202) => StatusCode::ACCEPTED,
             Some(other) => return Err(format!("http_status is {other}, not 200, 201 or 202")),
         };
+
         let key = option(&method, "idempotency_key").and_then(|value| value.as_enum_number());
         let event_id = match option(&method, "event_id").as_ref().and_then(Value::as_str) {
             None | Some("") => None,
@@ -150,6 +154,7 @@ impl Binding {
                 )?)
             }
         };
+
         Ok(Self {
             status,
             event_id,

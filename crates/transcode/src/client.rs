@@ -117,6 +117,7 @@ impl Call {
         *request.version_mut() = Version::HTTP_2;
         *request.uri_mut() = path.clone();
         *request.headers_mut() = metadata;
+
         Self {
             response: Some(Box::pin(transport.clone().oneshot(request))),
             headers: HeaderMap::new(),
@@ -172,6 +173,7 @@ impl Call {
             }
             Ok::<_, Status>(self.into_messages())
         };
+
         let task = AbortOnDropHandle::new(match RequestContext::current() {
             Some(context) => spawn(context.scope(call)),
             None => spawn(call),
@@ -189,6 +191,7 @@ impl Call {
         };
         let response = response.await;
         self.response = None;
+
         let (head, body) = response?.into_parts();
         // A response without messages can consist of its trailers only.
         if head.headers.contains_key(Status::GRPC_STATUS) {
@@ -205,6 +208,7 @@ impl Call {
         let Some(&[flag, length @ ..]) = self.buffer.first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);
         };
+
         let length = u32::from_be_bytes(length) as usize;
         if flag != 0 {
             return Err(invalid(
@@ -219,6 +223,7 @@ impl Call {
         if self.buffer.len() < PREFIX_BYTES + length {
             return Ok(None);
         }
+
         self.buffer.advance(PREFIX_BYTES);
         Ok(Some(self.buffer.split_to(length).freeze()))
     }

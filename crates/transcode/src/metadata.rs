@@ -72,6 +72,7 @@ pub(super) fn of_request(request: &Parts) -> Result<HeaderMap> {
             metadata.append(key, value.clone());
         }
     }
+
     // HTTP/2 has the host in the URI.
     let host = match request.uri.authority() {
         Some(authority) => HeaderValue::from_str(authority.as_str()).ok(),
@@ -82,6 +83,7 @@ pub(super) fn of_request(request: &Parts) -> Result<HeaderMap> {
     if let Some(host) = forwarded.cloned().or(host).filter(is_printable) {
         metadata.insert(FORWARDED_HOST, host);
     }
+
     if let Some(address) = client_address(request) {
         metadata.insert(FORWARDED_FOR, address);
     }

@@ -131,6 +131,7 @@ pub fn respond<C: Conversation>(
         sender,
         mut messages,
     } = stream;
+
     let upgrade = upgrade
         .max_message_size(RECEIVED_BYTES_MAX)
         .max_frame_size(RECEIVED_BYTES_MAX);
@@ -142,6 +143,7 @@ pub fn respond<C: Conversation>(
                 Some(close_frame(close_code::AWAY, "the gateway is stopping"))
             }
         };
+
         // The service ends the stream when it has processed all messages of the client.
         drop(sender);
         let _late = tokio::join!(
@@ -195,15 +197,18 @@ async fn send_to_service<C: Conversation>(
             // The message is malformed, or the connection is lost.
             Err(error) => return Some(close_frame(close_code::PROTOCOL, &error.to_string())),
         };
+
         let message = match conversation.parse(&text) {
             Ok(message) => message,
             Err(error) => return Some(close_frame(close_code::INVALID, &error)),
         };
+
         ping_state.is_reading_paused.store(true, Relaxed);
         if sender.send(message).await.is_err() {
             // The service has ended the stream, and `deliver` returns the reason.
             return std::future::pending().await;
         }
+
         ping_state.on_message();
         ping_state.is_reading_paused.store(false, Relaxed);
     }
@@ -221,6 +226,7 @@ async fn deliver<C: Conversation>(
     let mut pings = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
     // After a delay, one ping is sent, not all that were missed.
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         let message = tokio::select! {
             message = messages.next() => match message {
@@ -247,6 +253,7 @@ async fn deliver<C: Conversation>(
                 false => return None,
             },
         };
+
         if to_client.send(message).await.is_err() {
             // The client is gone, but `send_to_service` may still have messages from it.
             let _late = timeout(LAST_MESSAGES_TIMEOUT, read_to_end(messages)).await;

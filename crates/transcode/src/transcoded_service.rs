@@ -65,6 +65,7 @@ impl TranscodedService {
         if binding.method.is_client_streaming() {
             return Box::pin(self.open_websocket(head, fields, format)).await;
         }
+
         let body = match http_body::Body::is_end_stream(&body) {
             true => Bytes::new(),
             false => body::read(body).await?,
@@ -72,6 +73,7 @@ impl TranscodedService {
         if !body.is_empty() {
             content::admit_postponed(&head, binding.takes_http_body)?;
         }
+
         let metadata = metadata::of_request(&head)?;
         let message = binding
             .types
@@ -87,11 +89,13 @@ impl TranscodedService {
             );
             return format.respond(call).await;
         }
+
         let (closing, permit) = (self.closing.clone(), long_requests::acquire_permit()?);
         let call = Call::with_message(&self.transport, &binding.path, metadata, &message);
         if binding.returns_http_body {
             return Box::pin(download::respond(call, format, closing, permit)).await;
         }
+
         let as_events = event_stream::accepts_events(&head.headers);
         Box::pin(event_stream::respond(
             call, format, as_events, closing, permit,
@@ -113,6 +117,7 @@ impl TranscodedService {
         let call = Call::with_stream(&self.transport, &fields.binding().path, metadata, input);
         let messages = websocket::to_json(call.begin(), format);
         let stream = GrpcStream { sender, messages };
+
         let (conversation, closing) = (WebSocketTranscoder { fields }, self.closing.clone());
         Ok(relay::respond(
             upgrade,

@@ -71,6 +71,7 @@ impl Transcoder {
         if methods.get(method).is_none() {
             methods = self.read_methods_again(service, &upstream).await?;
         }
+
         let binding = methods.get(method).ok_or_else(|| {
             let cause = format!(
                 "{service} has no method {method:?}, \
@@ -92,6 +93,7 @@ impl Transcoder {
         let upstream = self.upstream(service)?;
         let (http_method, path) = (request.method(), request.uri().path());
         let is_websocket = is_websocket(request.headers());
+
         let cached = self.methods(service, &upstream).await?;
         let current;
         let (route, parameters) = match cached.find_route(http_method, path, is_websocket) {
@@ -104,6 +106,7 @@ impl Transcoder {
                 }
             }
         };
+
         if let Some(context) = RequestContext::current() {
             context.set_route(route.label.clone());
         }
@@ -172,6 +175,7 @@ impl Transcoder {
         if let Some(upstream) = upstreams.load().get(service) {
             return Ok(upstream.clone());
         }
+
         let channel = app.channel(service).map_err(Error::internal)?;
         let transport = balanced_transport(channel.clone(), &Outbound::without_limit());
         let instances = move || hash_instances(&channel);

@@ -44,6 +44,7 @@ impl Documents {
                 return;
             }
         };
+
         let apply = |settings: &UpstreamSettings| {
             for (path, message) in settings.warnings() {
                 tracing::warn!(key = format!("{TABLE}.{path}"), "{message}");
@@ -52,6 +53,7 @@ impl Documents {
         };
         apply(&settings.load());
         drop(loading);
+
         while let Some(Ok(changed)) = closing.run_until_cancelled(settings.changed()).await {
             apply(&changed);
         }

@@ -134,6 +134,7 @@ mod tests {
             why: NoInstance::default(),
             last: None,
         };
+
         for (error, reason) in [
             (lost("reset"), &reasons::UPSTREAM_UNAVAILABLE),
             (invalid, &reasons::BAD_UPSTREAM_RESPONSE),

@@ -123,6 +123,7 @@ mod tests {
             .header("authorization", format!("Bearer e30.{claims}.c2ln"))
             .body(())
             .unwrap();
+
         for (key, expected) in [
             (json!("address"), Some("10.0.0.7")),
             (json!("user"), Some("ann")),
@@ -138,6 +139,7 @@ mod tests {
             let hash = HashKey::deserialize(&key).unwrap().hash(&request);
             assert_eq!(hash, expected, "{key}");
         }
+
         for invalid in [
             json!("header"),
             json!({"header": ""}),

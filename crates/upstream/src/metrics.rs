@@ -77,6 +77,7 @@ pub(super) fn write(upstreams: &[Upstream], text: &mut String) {
             ]
         })
     };
+
     let help = "0 if the circuit breaker is closed, 1 if it is half-open, 2 if it is open";
     let states = methods.iter().map(|method| breaker_state(method));
     write_samples(
@@ -85,10 +86,12 @@ pub(super) fn write(upstreams: &[Upstream], text: &mut String) {
         help,
         labels().zip(states),
     );
+
     for (name, help, value) in COUNTERS {
         let values = methods.iter().map(|method| value(&method.counters));
         write_samples(text, name, help, labels().zip(values));
     }
+
     let refusals = labels()
         .zip(&methods)
         .flat_map(|([service, name], method)| {

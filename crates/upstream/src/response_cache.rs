@@ -118,9 +118,11 @@ impl RequestKey {
             key.extend_from_slice(part);
         };
         add(request.method.as_str().as_bytes());
+
         let target = request.uri.path_and_query();
         add(target.map_or("", |target| target.as_str()).as_bytes());
         add(body);
+
         for (name, value) in &request.headers {
             if !PER_CALL_HEADERS.contains(name) {
                 add(name.as_str().as_bytes());

@@ -181,17 +181,20 @@ impl ServiceClient {
         if let Some(key) = &self.idempotency_key {
             request = request.header(IDEMPOTENCY_KEY, key.as_str());
         }
+
         let body = Body::new(Full::from(body));
         let mut request = request.body(body).map_err(Error::internal)?;
         inject_headers(request.headers_mut());
         if !self.sends_authorization {
             request.headers_mut().remove(header::AUTHORIZATION);
         }
+
         let limit = outbound_timeout(self.timeout)?;
         request.extensions_mut().insert(CallOptions {
             limit: CallTimeout::Within(limit),
             ..CallOptions::default()
         });
+
         let exchange = self.exchange(request);
         let response = match Deadline::after(Instant::now(), limit) {
             Some(deadline) => deadline.enforce(exchange).await.flatten()?,
@@ -275,6 +278,7 @@ fn parse_response<T: DeserializeOwned>(response: &Response<Bytes>) -> Result<T> 
             Err(_not_an_envelope) => serde_json::from_slice(body).map_err(invalid),
         };
     }
+
     match serde_json::from_slice::<ErrorBody>(body) {
         Ok(error) if !error.reason.is_empty() => {
             let details = error.details.into_iter();

@@ -142,6 +142,7 @@ impl Methods {
             true => self.service.clone(),
             false => self.service.with_concurrency(concurrency),
         };
+
         let methods = self.by_name.iter().map(|(name, method)| {
             let method = method.with_settings(settings.method(name), &service);
             (name.clone(), Arc::new(method))

@@ -74,6 +74,7 @@ impl Upstreams {
                         .change(|layers| layers.documents = settings.clone());
                 }
             });
+
             Started {
                 caller,
                 runtime: Handle::current(),

@@ -13,6 +13,7 @@ pub fn shorten(text: &str, bytes_max: usize) -> Cow<'_, str> {
     if text.len() <= bytes_max {
         return text.into();
     }
+
     let room = bytes_max.saturating_sub(NOTE_BYTES);
     let is_stack = text.contains("\n\t") || text.contains("\n  ");
     let mut causes_room = if is_stack { room / 4 } else { 0 };
@@ -20,6 +21,7 @@ pub fn shorten(text: &str, bytes_max: usize) -> Cow<'_, str> {
     let (head, rest) = text.split_at(text.floor_char_boundary(side));
     let (middle, tail) = rest.split_at(rest.ceil_char_boundary(rest.len() - side));
     let (mut causes, mut cut) = (String::new(), middle.len());
+
     let whole_lines = middle.split_once('\n').map_or("", |(_, lines)| lines);
     for line in whole_lines.split_inclusive('\n').rev() {
         if !line.starts_with(char::is_whitespace) && line.len() <= causes_room {
@@ -27,6 +29,7 @@ pub fn shorten(text: &str, bytes_max: usize) -> Cow<'_, str> {
             (causes_room, cut) = (causes_room - line.len(), cut - line.len());
         }
     }
+
     let end = if is_stack { "\n" } else { "" };
     format!("{head}{end}…({cut} bytes cut)…{end}{causes}{tail}").into()
 }

@@ -91,6 +91,7 @@ async fn run_until<T: Send>(mut slots: Vec<Slot<'_, T>>, is_last: fn(&T) -> bool
         }
     }
     run_until_true(steps).await;
+
     let mut outputs = Vec::new();
     for slot in &mut slots {
         if let Some(output) = slot.output.take() {

@@ -42,6 +42,7 @@ impl LogState {
                 "entry {index} was purged: the log begins after entry {upto}"
             ));
         }
+
         match &mut self.bounds {
             None => self.bounds = Some((index, index)),
             Some((_, last)) if last.checked_add(1) == Some(index) => *last = index,

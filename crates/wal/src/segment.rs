@@ -99,11 +99,13 @@ impl SegmentHeader {
         body.put_u64_le(self.salt);
         body.put_u64_le(self.previous_end.offset);
         body.put_u32_le(self.previous_end.prev_crc);
+
         let (first, last) = self.log_state.bounds.unwrap_or_default();
         body.put_u8(u8::from(self.log_state.bounds.is_some()));
         body.put_u64_le(first);
         body.put_u64_le(last);
         body.put_u64_le(self.log_state.purge.as_ref().map_or(0, |(upto, _)| *upto));
+
         let mark = self.log_state.purge.as_ref().map(|(_, mark)| mark);
         for mark in [
             mark,
@@ -115,10 +117,12 @@ impl SegmentHeader {
             body.put_u32_le(mark.len() as u32);
             body.put_slice(mark);
         }
+
         let mut bytes = Vec::with_capacity(FIXED_BYTES + body.len());
         bytes.put_slice(MAGIC);
         bytes.put_u32_le(FORMAT);
         bytes.put_u32_le(body.len() as u32);
+
         let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[8..16]), &body);
         bytes.put_u32_le(crc);
         bytes.put_slice(&body);
@@ -133,19 +137,23 @@ impl SegmentHeader {
         if len < FIXED_BYTES as u64 {
             return Err(damaged("the segment header is truncated"));
         }
+
         let mut fixed = [0; FIXED_BYTES];
         file.read_exact_at(&mut fixed, 0).map_err(io())?;
         let mut rest = &fixed[8..];
         let (format, body_bytes, crc) = (rest.get_u32_le(), rest.get_u32_le(), rest.get_u32_le());
+
         if &fixed[..8] != MAGIC {
             return Err(damaged("the file does not start with a segment header"));
         }
         if u64::from(body_bytes) > BODY_BYTES_MAX.min(len - FIXED_BYTES as u64) {
             return Err(damaged("the segment header is longer than the file"));
         }
+
         let mut body = vec![0; body_bytes as usize];
         file.read_exact_at(&mut body, FIXED_BYTES as u64)
             .map_err(io())?;
+
         if crc != crc32c::crc32c_append(crc32c::crc32c(&fixed[8..16]), &body) {
             return Err(damaged("the checksum of the segment header does not match"));
         }
@@ -156,6 +164,7 @@ impl SegmentHeader {
                 known: FORMAT,
             });
         }
+
         let start = LogPosition {
             offset: FIXED_BYTES as u64 + u64::from(body_bytes),
             prev_crc: crc,
@@ -175,6 +184,7 @@ impl SegmentHeader {
         let any = body.try_get_u8().ok()? == 1;
         let first = body.try_get_u64_le().ok()?;
         let last = body.try_get_u64_le().ok()?;
+
         let purged = body.try_get_u64_le().ok()?;
         let mut mark = || {
             let some = body.try_get_u8().ok()? == 1;
@@ -187,6 +197,7 @@ impl SegmentHeader {
             vote: mark()?,
             commit: mark()?,
         };
+
         Some(Self {
             sequence,
             salt,
@@ -208,10 +219,12 @@ impl SegmentHeader {
         file.write_all_at(&bytes, 0)
             .map_err(Error::io("write", from))?;
         file.sync().map_err(Error::io("sync", from))?;
+
         let path = path(dir, self.sequence);
         disk.rename(from, &path)
             .map_err(Error::io("rename", from))?;
         disk.sync_dir(dir).map_err(Error::io("sync", dir))?;
+
         let start = LogPosition {
             offset: bytes.len() as u64,
             prev_crc: u32::from_le_bytes([bytes[16], bytes[17], bytes[18], bytes[19]]),
@@ -295,6 +308,7 @@ mod tests {
             previous_end: LogPosition::default(),
             log_state: LogState::default(),
         };
+
         let mut file = header.encode();
         let mut crc = u32::from_le_bytes(file[16..20].try_into().unwrap());
         for (index, data) in [(1, "hi"), (2, "ho")] {
@@ -308,6 +322,7 @@ mod tests {
             crc = record::encode(&mut file, crc, &Record::Entry { index, data });
         }
         assert_eq!(file.len(), 200);
+
         for (offset, record_header) in [
             (88, [0x1c, 0, 0, 0, 1, 0xec, 0x5d, 0xa7, 0x7e]),
             (125, [0x0a, 0, 0, 0, 2, 0x47, 0x6d, 0xd8, 0xc8]),

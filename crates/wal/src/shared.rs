@@ -192,6 +192,7 @@ impl State {
         }
         self.log_state = log_state;
         self.appended += 1;
+
         for record in &records {
             match record {
                 Record::Entry { index, data } => {
@@ -202,6 +203,7 @@ impl State {
                 Record::Vote(_) | Record::Commit(_) => {}
             }
         }
+
         self.queue.push_back(QueuedAppend {
             sequence: self.appended,
             records,

@@ -136,6 +136,7 @@ impl Wal {
             torn: recovered.torn.clone(),
             segments: recovered.segments.len(),
         };
+
         let next = summary.last.map_or(0, |last| last.saturating_add(1));
         let cache = Cache::new(next, options.cache_bytes);
         let shared = Shared::new(
@@ -145,6 +146,7 @@ impl Wal {
             options.queue_bytes,
         );
         let shared = Arc::new(shared);
+
         let files = (recovered.segments, recovered.tail, recovered.lock);
         let writer = Writer::new(runtime, shared.clone(), dir.to_owned(), options, files)?;
         let write_timer = writer.timer.clone();
@@ -152,6 +154,7 @@ impl Wal {
         let (thread_writer, thread_shared) = (writer.clone(), shared.clone());
         let run = async move { thread_writer.run(&thread_shared).await };
         runtime.tasks.spawn_thread("wal-writer", Box::pin(run));
+
         let close_on_drop = Arc::new(CloseOnDrop(shared.clone()));
         let wal = Self {
             shared,
@@ -210,15 +213,18 @@ impl Wal {
         for record in &records {
             record.validate()?;
         }
+
         let cost = |record: &Record| record.encoded_len() + RECORD_OVERHEAD_BYTES;
         let bytes: usize = records.iter().map(cost).sum();
         let count = bytes.min(self.shared.queue_bytes);
         let permits = self.shared.acquire_room(count as u32).await;
         let mut state = self.shared.state.lock();
         state.ensure_open()?;
+
         let Ok(permits) = permits else {
             return Err(Error::Closed);
         };
+
         state.enqueue(records, (bytes, count), Box::new(done))?;
         permits.forget();
         Ok(state.queue_len())
@@ -265,6 +271,7 @@ impl Wal {
             let to = to.min(state.cache.first());
             (from, to, state.index.blocks(from, to, bytes_max))
         };
+
         let (from, to, blocks) = blocks;
         let mut buffer = ReadBuffer::new(from, to, bytes_max);
         for block in blocks {
@@ -328,6 +335,7 @@ impl Wal {
                 .await
                 .ok()
                 .and_then(|error| error.clone());
+
             match error {
                 Some(error) => error,
                 None => std::future::pending().await,

@@ -199,6 +199,7 @@ mod tests {
         let acceptor = TlsAcceptor::from(Arc::new(server));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = Uri::try_from(format!("https://{}", listener.local_addr().unwrap())).unwrap();
+
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let mut stream = acceptor.accept(stream).await.unwrap();
@@ -208,6 +209,7 @@ mod tests {
                 stream.flush().await.unwrap();
             }
         });
+
         for (body_bytes_max, fits) in [(4, true), (3, false)] {
             let options = WebOptions {
                 trust: Some(trust.clone()),
@@ -219,6 +221,7 @@ mod tests {
                 Ok(_) => assert!(fits),
                 Err(error) => assert!(!fits && matches!(error, Error::TooLarge), "{error:?}"),
             }
+
             let request = Request::get(&url).body(Bytes::new()).unwrap();
             let partial = client.send_partial(request, Duration::MAX).await.unwrap();
             assert_eq!(partial.body().is_complete, fits);

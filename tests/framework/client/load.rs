@@ -106,11 +106,13 @@ pub async fn verify_acknowledged(client: &Client, acknowledged: &[String]) -> Re
             );
             stored.insert(text(&kv.key()));
         }
+
         let Some(last) = page.kvs.last().filter(|_| page.more) else {
             break;
         };
         from = text(&last.key()) + "\0";
     }
+
     let lost: Vec<_> = acknowledged
         .iter()
         .filter(|key| !stored.contains(*key))

@@ -87,13 +87,16 @@ impl NacosClient {
         let setup = json!({"labels": labels, "abilityTable": {}, "clientVersion": "Nacos-Java-Client:v3.0.0"});
         let setup = Payload::new("ConnectionSetupRequest", &setup, HashMap::new());
         acknowledgements.send(setup).await?;
+
         let mut grpc = Grpc::new(channel.clone());
         grpc.ready().await?;
+
         let path = "/BiRequestStream/requestBiStream".parse()?;
         let messages = Request::new(ReceiverStream::new(messages));
         let pushes = grpc
             .streaming(messages, path, ProstCodec::default())
             .await?;
+
         let mut health_checks = JoinSet::new();
         health_checks.spawn(check_health(channel.clone()));
         Ok(Self {
@@ -145,6 +148,7 @@ impl NacosClient {
                     .as_str()
                     .unwrap_or_default()
                     .replace("Request", "Response");
+
                 let json = json!({"requestId": push["requestId"], "resultCode": 200});
                 if kind != "SetupAckResponse" {
                     self.acknowledgements
@@ -156,6 +160,7 @@ impl NacosClient {
                 }
             }
         };
+
         timeout(PUSH_TIMEOUT, expected)
             .await
             .context("the expected push does not arrive")?

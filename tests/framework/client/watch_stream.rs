@@ -45,6 +45,7 @@ impl WatchStream {
             call.metadata_mut()
                 .insert(*name, MetadataValue::from_static(value));
         }
+
         let mut watch = client.watch();
         let task = tokio::spawn(async move {
             let mut stream = match watch.watch(call).await {
@@ -57,6 +58,7 @@ impl WatchStream {
                 }
             }
         });
+
         Self {
             requests: Some(requests),
             responses,

@@ -37,6 +37,7 @@ pub async fn leaked() -> Vec<String> {
     add("mount", &mounts, &mark);
     add("loop device", &loops, &mark);
     add("network", &nets, &namespaces);
+
     let processes = command_lines().into_iter();
     let processes: Vec<_> = processes.map(|(_, line)| line).collect();
     add("process", &processes.join("\n"), &mark);
@@ -51,10 +52,12 @@ pub fn remove_stale() {
         // The process may have ended since.
         let _gone = kill_process(pid, Signal::KILL);
     }
+
     for name in networks() {
         eprintln!("removing the network {name}, whose process has ended");
         remove_network(&name);
     }
+
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
     for mount in mounts.lines().filter_map(|line| line.split(' ').nth(1)) {
         if let (Some(owner), Some(dir)) = (dead_owner(mount), Path::new(mount).parent()) {
@@ -63,12 +66,14 @@ pub fn remove_stale() {
             run_blocking(&[script.as_os_str(), "remove".as_ref(), dir.as_os_str()]);
         }
     }
+
     let in_tmp = entries(&env::temp_dir());
     for dir in in_tmp.filter(|path| dead_owner(&path.to_string_lossy()).is_some()) {
         if let Err(error) = fs::remove_dir_all(&dir) {
             eprintln!("{}: {error}", dir.display());
         }
     }
+
     let groups = GROUPS.into_iter().flat_map(|dir| entries(Path::new(dir)));
     for group in groups.filter(|path| dead_owner(&path.to_string_lossy()).is_some()) {
         if let Err(error) = fs::remove_dir(&group) {

@@ -41,6 +41,7 @@ impl SyscallInjection {
             .stderr(fs::File::create(output.with_extension("err"))?)
             .spawn()
             .context("strace")?;
+
         let injection = Self { child, output };
         wait_until("strace attaches", ATTACHED_TIMEOUT, async || {
             traced(pid).then_some(())

@@ -98,6 +98,7 @@ impl Authority {
             reason_code: None,
             invalidity_date: None,
         });
+
         let params = CertificateRevocationListParams {
             this_update: date_time_ymd(2020, 1, 1),
             next_update: date_time_ymd(2120, 1, 1),

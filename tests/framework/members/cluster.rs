@@ -80,6 +80,7 @@ impl Cluster {
         for (member, placement) in cluster.members.iter_mut().zip(&cluster.setup.placements) {
             member.set_placement(placement.clone());
         }
+
         let (map, flags) = (cluster.initial_cluster(), cluster.setup.flags.clone());
         for member in &mut cluster.members {
             let mut flags = flags.clone();
@@ -127,6 +128,7 @@ impl Cluster {
     pub fn prepare_joining(&mut self, name: &str) -> Result<&mut Member> {
         let member = Member::new(&self.setup, name, self.dir.path());
         self.members.push(member);
+
         let (map, mut flags) = (self.initial_cluster(), self.setup.flags.clone());
         flags.extend(
             [
@@ -137,6 +139,7 @@ impl Cluster {
             ]
             .map(str::to_owned),
         );
+
         let member = self.members.last_mut().context("a member was just added")?;
         member.set_flags(flags);
         Ok(member)
@@ -204,6 +207,7 @@ impl Cluster {
             .iter()
             .filter(|member| member.is_running())
             .collect();
+
         // The hash also depends on the compacted revision.
         let state =
             |response: &pb::HashKvResponse| (response.hash_revision, response.compact_revision);
@@ -218,6 +222,7 @@ impl Cluster {
             same.then_some(hashes)
         })
         .await?;
+
         ensure!(
             hashes.windows(2).all(|pair| pair[0].hash == pair[1].hash),
             "members have different data: {hashes:?}"

@@ -39,18 +39,22 @@ impl CpuQuota {
         } else {
             root.join("cpu")
         };
+
         if unified {
             fs::write(root.join("cgroup.subtree_control"), "+cpu")?;
         }
         static NEXT: AtomicU32 = AtomicU32::new(0);
+
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let dir = parent.join(format!("{NAME_PREFIX}{}-{number}", process::id()));
         fs::create_dir(&dir)?;
+
         let mut group = Self {
             dir,
             parent,
             pids: Vec::new(),
         };
+
         let quota = PERIOD_MICROS * percent / 100;
         if unified {
             group.set("cpu.max", &format!("{quota} {PERIOD_MICROS}"))?;
@@ -58,6 +62,7 @@ impl CpuQuota {
             group.set("cpu.cfs_period_us", &PERIOD_MICROS.to_string())?;
             group.set("cpu.cfs_quota_us", &quota.to_string())?;
         }
+
         for pid in pids {
             group.set("cgroup.procs", &pid.to_string())?;
             group.pids.push(*pid);

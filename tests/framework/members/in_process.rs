@@ -37,11 +37,13 @@ impl InProcess {
         config.advertise_client = vec![url(ports.0).to_string()];
         config.listen_peer = vec![url(ports.1)];
         config.advertise_peer = vec![url(ports.1).to_string()];
+
         let mut options = MemberOptions::default();
         for flag in split_flags(flags) {
             let (flag, value) = flag?;
             apply_flag(&mut config, &mut options, flag, value)?;
         }
+
         // On a thread of its own: the caller may be in a runtime, where another one can neither
         // block nor be dropped.
         let started = thread::spawn(move || {
@@ -56,6 +58,7 @@ impl InProcess {
             ))?;
             anyhow::Ok(Self { runtime, member })
         });
+
         started
             .join()
             .ok()

@@ -172,10 +172,12 @@ impl Member {
             return Ok(());
         }
         fs::create_dir_all(&self.dir)?;
+
         let log = File::options()
             .create(true)
             .append(true)
             .open(self.log_path())?;
+
         let mut command = self.command()?;
         command
             .args(["--name", &self.name])
@@ -190,6 +192,7 @@ impl Member {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
+
         let program = command.get_program().to_owned();
         self.process = Some(command.spawn().with_context(|| format!("{program:?}"))?);
         Ok(())
@@ -282,9 +285,11 @@ impl Member {
             return member.stop();
         }
         self.terminate()?;
+
         let Some(mut process) = self.process.take() else {
             return Ok(());
         };
+
         let mut waited = Duration::ZERO;
         while process.try_wait()?.is_none() {
             if waited > STOPPED_TIMEOUT {

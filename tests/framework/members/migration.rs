@@ -34,6 +34,7 @@ impl Migration {
         for flag in tls_flags {
             tool = tool.leading_arg(flag);
         }
+
         let (name, program) = match etcd {
             Some(etcd) => {
                 let etcdutl = etcd
@@ -49,6 +50,7 @@ impl Migration {
                 ("catena", link)
             }
         };
+
         let (mut commands, mut data_dirs) = (Vec::new(), Vec::new());
         for member in &cluster.members {
             let data_dir = member.data_dir().with_file_name(name);
@@ -61,6 +63,7 @@ impl Migration {
             commands.push(command.default_flag("--data-dir", &data_dir.display().to_string()));
             data_dirs.push(data_dir);
         }
+
         Ok(Self {
             commands,
             data_dirs,
@@ -120,15 +123,18 @@ impl Migration {
     pub async fn run(&self, cluster: &mut Cluster) -> Result<String> {
         let running = self.spawn()?;
         wait_for_all(&running, "writes are stopped").await?;
+
         let (mut since, mut phases) = (Instant::now(), Vec::new());
         let mut end = |phase: &str| {
             phases.push(format!("{phase} {:.2} s", since.elapsed().as_secs_f64()));
             since = Instant::now();
         };
+
         wait_for_all(&running, "switch now").await?;
         end("copy");
         self.switch(cluster)?;
         end("stop");
+
         for (text, phase) in [
             ("the new member answers", "start and election"),
             ("has the same data", "comparison"),
@@ -137,6 +143,7 @@ impl Migration {
             wait_for_all(&running, text).await?;
             end(phase);
         }
+
         let output = Self::complete(running).await?;
         Ok(format!("{output}phases: {}\n", phases.join(", ")))
     }

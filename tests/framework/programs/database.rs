@@ -79,15 +79,18 @@ impl DatabaseServer {
     pub async fn start_with(kind: DatabaseKind, flags: &[&str]) -> Result<Self> {
         let (dir, port) = (tempfile::tempdir()?, free_port());
         write_certificates(dir.path())?;
+
         let (mut server, client) = match kind {
             DatabaseKind::MySql => mysql(dir.path(), port)?,
             DatabaseKind::MariaDb => mariadb(dir.path(), port)?,
             DatabaseKind::Postgres => postgres(dir.path(), port)?,
         };
         server.args(flags);
+
         let log = dir.path().join("log");
         let output = File::create(&log)?;
         server.stdin(Stdio::null()).stdout(output.try_clone()?);
+
         let server = Self {
             kind,
             child: server.stderr(output).spawn()?,
@@ -96,6 +99,7 @@ impl DatabaseServer {
             databases: AtomicU32::new(0),
             dir,
         };
+
         wait_until("the database answers", STARTUP_TIMEOUT, async || {
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.ok()?;
             server.execute("SELECT 1").ok()
@@ -119,6 +123,7 @@ impl DatabaseServer {
                  GRANT ALL ON {name}.* TO {name}"
             ))?;
         }
+
         let scheme = match self.kind {
             DatabaseKind::MySql => "mysql",
             DatabaseKind::MariaDb => "mariadb",
@@ -197,6 +202,7 @@ pub(super) fn install_mysql() -> Result<PathBuf, MissingProgram> {
     let installed = install_once("mysql-8.4", pin.as_bytes(), |dir| {
         remove_if_present(&dir.join("env"))?;
         remove_if_present(&dir.join("data"))?;
+
         let mut create = Command::new("micromamba");
         create
             .args(["create", "--yes", "--quiet", "--override-channels"])
@@ -204,6 +210,7 @@ pub(super) fn install_mysql() -> Result<PathBuf, MissingProgram> {
             .arg(dir.join("env"))
             .args(MYSQL_PACKAGES);
         run_install_command(create, "micromamba")?;
+
         let mut initialise = Command::new(dir.join("env/bin/mysqld"));
         initialise
             .args(["--no-defaults", "--initialize-insecure"])
@@ -236,6 +243,7 @@ fn mariadb(dir: &Path, port: u16) -> Result<(Command, Command)> {
     // Unpacked programs need the path of their files.
     let base = programs.unpacked.as_ref();
     let base = base.map(|dir| format!("--basedir={}", dir.join("usr").display()));
+
     let pin = run(programs.command("mariadbd").arg("--version"))? + MARIADB_FILES;
     let installed = install_once("mariadb-data", pin.as_bytes(), |dir| {
         remove_if_present(&dir.join("data"))?;
@@ -247,6 +255,7 @@ fn mariadb(dir: &Path, port: u16) -> Result<(Command, Command)> {
             .arg(format!("--datadir={}/data", dir.display()));
         run_install_command(initialise, "a working mariadb-install-db")
     })?;
+
     let mut server = programs.command("mariadbd");
     server.args(["--no-defaults", "--user=root", MARIADB_FILES]);
     server.args(&base).arg("--debug-no-sync");
@@ -265,6 +274,7 @@ fn mysql_family(
         .arg("-R")
         .arg(installed.join("data"))
         .arg(dir))?;
+
     let file = |flag: &str, name: &str| format!("--{flag}={}", dir.join(name).display());
     server
         .args(["--bind-address=127.0.0.1", &format!("--port={port}")])
@@ -279,6 +289,7 @@ fn mysql_family(
             file("ssl-cert", "server.pem"),
             file("ssl-key", "server.key"),
         ]);
+
     client
         .args(["--no-defaults", "--user=root", &file("socket", "socket")])
         .args(["--batch", "--skip-column-names", "--execute"]);
@@ -294,6 +305,7 @@ fn postgres(dir: &Path, port: u16) -> Result<(Command, Command)> {
             command.uid(NOBODY).gid(NOBODY);
         }
     }
+
     if geteuid().is_root() {
         for name in ["", "server.pem", "server.key"] {
             chown(dir.join(name), Some(NOBODY), Some(NOBODY))?;
@@ -302,6 +314,7 @@ fn postgres(dir: &Path, port: u16) -> Result<(Command, Command)> {
     run(initialise
         .args(["-U", "postgres", "--no-sync", "-E", "UTF8", "--locale=C"])
         .args(["--auth-local=trust", "--auth-host=scram-sha-256"]))?;
+
     let port = port.to_string();
     server
         .args(["-h", "127.0.0.1", "-p", &port, "--fsync=off", "--ssl=on"])
@@ -311,6 +324,7 @@ fn postgres(dir: &Path, port: u16) -> Result<(Command, Command)> {
         ])
         .args(["--max-connections=300", "-k"])
         .arg(dir);
+
     let mut client = programs.command("psql");
     client.arg("-h").arg(dir);
     client.args(["-p", &port, "-U", "postgres", "-XAt", "-c"]);

@@ -40,6 +40,7 @@ impl RegistryLibrary {
             RegistryLibrary::GrpcNaming => ("registry", "naming"),
             RegistryLibrary::GoZero => ("go-zero", "."),
         };
+
         let module = peers_dir().join(module);
         let built = pin(&module).and_then(|pin| {
             install_once(&format!("registry-{self}"), &pin, |dir| {
@@ -51,6 +52,7 @@ impl RegistryLibrary {
                 run_install_command(go, "go")
             })
         });
+
         let dir = built.map_err(|error| MissingProgram::new(&format!("{self} in Go"), error))?;
         Ok(Tool::new(dir.join("program")))
     }
@@ -119,6 +121,7 @@ pub fn grpc_gateway() -> Result<PathBuf, MissingProgram> {
             run_install_command(build, "go")
         })
     });
+
     let dir = built.map_err(|error| MissingProgram::new("grpc-gateway", error))?;
     Ok(dir.join("grpc-gateway"))
 }

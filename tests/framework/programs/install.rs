@@ -81,10 +81,12 @@ fn install_if_changed(
     let dir = dir.canonicalize()?;
     let lock = File::create(dir.join("lock"))?;
     lock.lock()?;
+
     let stamp = dir.join("pin");
     if fs::read(&stamp).is_ok_and(|had| had == pin) {
         return Ok(dir);
     }
+
     // The old pin must not match the files that a failed `make` leaves.
     if stamp.exists() {
         fs::remove_file(&stamp)?;

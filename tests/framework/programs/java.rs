@@ -22,6 +22,7 @@ pub fn maven_project(
         let mut files = Vec::new();
         find_files(project, &mut files)?;
         files.sort();
+
         let pin = files.iter().map(fs::read).collect::<io::Result<Vec<_>>>()?;
         install_once(name, &pin.concat(), |dir| {
             let mut mvn = Command::new("mvn");
@@ -31,6 +32,7 @@ pub fn maven_project(
             mvn.args(["dependency:copy-dependencies", "-DincludeScope=runtime"]);
             mvn.arg(format!("-DoutputDirectory={}", dir.display()));
             run_install_command(mvn, "mvn")?;
+
             let mut javac = Command::new("javac");
             javac
                 .args(["-Xlint:all,-classfile,-path", "-Werror"])
@@ -38,6 +40,7 @@ pub fn maven_project(
                 .arg(dir.join("*"))
                 .arg("-d")
                 .arg(dir);
+
             javac.args(
                 files
                     .iter()
@@ -46,12 +49,15 @@ pub fn maven_project(
             run_install_command(javac, "java 17")
         })
     };
+
     let dir = install().map_err(|error| MissingProgram::new(name, error))?;
     let mut jars = Vec::new();
     find_files(&dir, &mut jars).map_err(|error| MissingProgram::new(name, error))?;
     jars.retain(|it| it.extension().is_some_and(|it| it == "jar"));
+
     // The server of Nacos has two versions of Hessian, and needs the newer one first.
     jars.sort_by(|a, b| b.cmp(a));
+
     let paths = [dir, project.join("src/main/resources")]
         .into_iter()
         .chain(jars);

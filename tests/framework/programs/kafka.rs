@@ -43,6 +43,7 @@ impl Kafka {
         let controller = format!("127.0.0.1:{}", free_port());
         let settings = settings(path, port, secure_port, &controller) + &security(&authority)?;
         fs::write(&file, settings)?;
+
         let (user, password) = (Self::USER, Self::PASSWORD);
         let scram = format!("--add-scram=SCRAM-SHA-512=[name={user},password={password}]");
         let id = format!("--cluster-id={CLUSTER_ID}");
@@ -54,11 +55,13 @@ impl Kafka {
             "-c",
             &file,
         ])?;
+
         let has_ended = async || format.output().contains("Formatting").then_some(());
         (wait_until("Kafka formats its directory", STARTUP_TIMEOUT, has_ended).await)
             .with_context(|| format.output())?;
         let (code, output) = format.wait().await?;
         ensure!(code == 0, "cannot format Kafka's directory: {output}");
+
         let running = run_broker(&java, &file).await?;
         Ok(Self {
             port,
@@ -74,10 +77,12 @@ impl Kafka {
     pub async fn add_broker(&self, id: u32) -> Result<RunningTool> {
         let dir = format!("{}/broker-{id}", self.dir.path().display());
         let (port, controller, file) = (free_port(), &self.controller, format!("{dir}.properties"));
+
         // This is all that a broker needs of the formatting, which would start another Java process.
         fs::create_dir(&dir)?;
         let identity = format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={id}\n");
         fs::write(format!("{dir}/meta.properties"), identity)?;
+
         let settings = format!(
             "
             process.roles=broker
@@ -89,6 +94,7 @@ impl Kafka {
             log.cleaner.dedupe.buffer.size=4194304
             "
         );
+
         fs::write(&file, settings)?;
         run_broker(&java()?, &file).await
     }
@@ -142,6 +148,7 @@ fn java() -> Result<Tool, MissingProgram> {
             run_install_command(mvn, "java 17 and mvn")
         })
     };
+
     let dir = install().map_err(|error| MissingProgram::new("Kafka", error))?;
     let libraries = format!("{}/lib/*", dir.display());
     let arguments = [
@@ -186,6 +193,7 @@ fn security(authority: &Authority) -> Result<String> {
         authority.write("keys.pem", &both)?,
         authority.path("ca.pem"),
     );
+
     let (user, password) = (Kafka::USER, Kafka::PASSWORD);
     let (listener, modules) = ("listener.name.sasl_ssl", "org.apache.kafka.common.security");
     Ok(format!(

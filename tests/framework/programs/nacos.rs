@@ -48,6 +48,7 @@ impl NacosServer {
             "NacosServer".to_owned(),
         ];
         let running = java.spawn(&[&opened[..], &arguments].concat())?;
+
         let ready = eventually("Nacos is ready", START_TIMEOUT, async || {
             let status = http_get(Self::HTTP, "/nacos/v1/ns/operator/metrics").await?;
             ensure!(status.body.contains("UP"), "{status:?}");
@@ -59,6 +60,7 @@ impl NacosServer {
                 )
                 .await
         });
+
         ready.await.with_context(|| running.output())?;
         Ok(Self {
             running,

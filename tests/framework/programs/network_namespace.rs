@@ -18,6 +18,7 @@ pub fn rerun_in_network_namespace() -> Result<Option<Command>> {
     if env::var_os(ISOLATED).is_some() {
         return Ok(None);
     }
+
     let in_namespace = || {
         let script =
             format!(r#"ip link set lo up && ip address add {OWN_ADDRESS}/32 dev lo && exec "$@""#);
@@ -27,6 +28,7 @@ pub fn rerun_in_network_namespace() -> Result<Option<Command>> {
     };
     run_install_command(in_namespace(), "unshare and ip")
         .map_err(|error| MissingProgram::new("a network namespace", error))?;
+
     let mut command = in_namespace();
     command.arg(env::current_exe()?).env(ISOLATED, "1");
     Ok(Some(command))

@@ -45,6 +45,7 @@ impl Nginx {
         let dir = tempfile::tempdir()?;
         let configuration = configuration(address, settings);
         fs::write(dir.path().join("nginx.conf"), configuration)?;
+
         let prefix = dir.path().to_str().context("the path is UTF-8")?;
         let running = program.spawn(&["-e", "stderr", "-p", prefix, "-c", "nginx.conf"])?;
         wait_until("nginx accepts connections", STARTUP_TIMEOUT, async || {

@@ -41,12 +41,14 @@ impl PgBouncer {
              listen_port={port}\nunix_socket_dir=\npool_mode={mode}\nauth_type=plain\nauth_file=users\n\
              max_client_conn=300\n"
         );
+
         let user = |number| format!("\"db{number}\" \"{}\"\n", DatabaseServer::PASSWORD);
         fs::write(dir.path().join("settings.ini"), settings)?;
         fs::write(
             dir.path().join("users"),
             String::from_iter((0..USERS).map(user)),
         )?;
+
         let mut command = PGBOUNCER.programs(&["pgbouncer"])?.command("pgbouncer");
         if geteuid().is_root() {
             for name in ["", "settings.ini", "users"] {
@@ -54,8 +56,10 @@ impl PgBouncer {
             }
             command.uid(NOBODY).gid(NOBODY);
         }
+
         let log = dir.path().join("log");
         command.current_dir(dir.path()).arg("settings.ini");
+
         let pooler = Self {
             child: command
                 .stdin(Stdio::null())
@@ -65,6 +69,7 @@ impl PgBouncer {
             server_port,
             _dir: dir,
         };
+
         wait_until("the pooler listens", STARTUP_TIMEOUT, async || {
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.ok()
         })

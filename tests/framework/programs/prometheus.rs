@@ -8,11 +8,13 @@ use super::{
 /// Finds or fetches Alertmanager.
 pub fn alertmanager() -> Result<Tool, MissingProgram> {
     const NAME: &str = "prometheus-alertmanager";
+
     let programs = ALERTMANAGER.programs(&[NAME])?;
     let program = programs.command(NAME).get_program().to_owned();
     let Some(dir) = programs.unpacked else {
         return Ok(Tool::new(program.into()));
     };
+
     // Debian's build reads its templates from /usr/share, so it gets a mount namespace of its own.
     let script = r#"mount --bind "$0/usr/share" /usr/share && exec "$@""#;
     let (dir, program) = (dir.to_string_lossy(), program.to_string_lossy());
@@ -25,6 +27,7 @@ pub fn alertmanager() -> Result<Tool, MissingProgram> {
         &dir,
         &program,
     ];
+
     let unshare = Tool::new("unshare".into());
     Ok(arguments.into_iter().fold(unshare, Tool::leading_arg))
 }

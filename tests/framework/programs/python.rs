@@ -31,6 +31,7 @@ pub fn python_packages(packages: &str) -> Result<PathBuf, MissingProgram> {
             .args(packages.split(' '));
         run_install_command(pip, "python3 with pip")
     });
+
     let dir =
         fetched.map_err(|error| MissingProgram::new(&format!("{packages} of PyPI"), error))?;
     Ok(dir.join("packages"))

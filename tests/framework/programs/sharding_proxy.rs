@@ -42,6 +42,7 @@ impl ShardingProxy {
         let Some(mut command) = rerun_in_network_namespace()? else {
             return Ok(true);
         };
+
         let output = command
             .args(["--exact", test])
             .stdin(Stdio::null())
@@ -61,6 +62,7 @@ impl ShardingProxy {
             rerun_in_network_namespace()?.is_none(),
             "call `isolate` first"
         );
+
         let (dir, port, url) = (tempfile::tempdir()?, free_port(), mysql.create_database()?);
         let (_, database) = url.rsplit_once('/').context("the URL names a database")?;
         for name in ["server.yaml", "config-shop.yaml", "logback.xml"] {
@@ -70,6 +72,7 @@ impl ShardingProxy {
                 .replace("PASSWORD", DatabaseServer::PASSWORD);
             fs::write(dir.path().join(name), text)?;
         }
+
         let conf = dir.path().display().to_string();
         let classes = format!("{conf}:{}/*", install()?.display());
         // The proxy writes into its working directory.
@@ -86,6 +89,7 @@ impl ShardingProxy {
             &port.to_string(),
             &conf,
         ])?;
+
         let listens = wait_until("the proxy listens", STARTUP_TIMEOUT, async || {
             let has_failed = running.output().contains("Exception in thread \"main\"");
             let listens = TcpStream::connect((Ipv4Addr::LOCALHOST, port))
@@ -98,6 +102,7 @@ impl ShardingProxy {
             "the proxy does not start: {}",
             running.output()
         );
+
         Ok(Self {
             port,
             running,

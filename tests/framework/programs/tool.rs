@@ -128,6 +128,7 @@ impl Tool {
             .flatten()
             .map(|pipe| collect_output(pipe, &printed))
             .collect();
+
         Ok(RunningTool {
             child,
             printed,

@@ -47,6 +47,7 @@ impl Pool {
             Ok(cluster) => cluster,
             Err(error) => return skip(&self.to_string(), &error.downcast::<MissingProgram>()?),
         };
+
         // If the case panics, each member prints its log when it is dropped.
         let result = runtime.block_on(async {
             with_time_limit(limit, case(&mut cluster)).await?;
@@ -55,6 +56,7 @@ impl Pool {
                 None => cluster.clear().await,
             }
         });
+
         if result.is_err() {
             cluster.print_logs();
         } else if flags.is_none() {

@@ -82,6 +82,7 @@ impl Suite {
                 }
             }
         };
+
         let run = move || run().map_err(|error| format!("{error:#}").into());
         self.tests.push(Trial::test(name, run));
     }

@@ -12,6 +12,7 @@ fn datascale_reports_memory_and_removes_its_keys() {
     let member = Member::new(dir.path(), "a");
     let _running = member.start(&[]);
     succeed(&mut member.etcdctl(&["put", "mine", "1"]));
+
     let flags = ["check", "datascale", "--auto-compact", "--auto-defrag"];
     let report = succeed(&mut member.etcdctl(&flags));
     for line in [
@@ -21,6 +22,7 @@ fn datascale_reports_memory_and_removes_its_keys() {
     ] {
         assert!(report.contains(line), "{report}");
     }
+
     let keys = succeed(&mut member.etcdctl(&["--keys-only", "--prefix", "get", ""]));
     assert_eq!(keys.trim(), "mine");
 }
@@ -31,6 +33,7 @@ fn perf_deletes_only_its_own_keys_even_if_interrupted() {
     let member = Member::new(dir.path(), "a");
     let _running = member.start(&[]);
     succeed(&mut member.etcdctl(&["put", "/etcdctl-check-perf/mine", "1"]));
+
     for (flag, code, message) in [
         ("--load=s", 3, "has keys"),
         ("--load=huge", 4, "unknown load option huge"),
@@ -40,6 +43,7 @@ fn perf_deletes_only_its_own_keys_even_if_interrupted() {
         assert_eq!(refused.status.code(), Some(code), "{flag}");
         assert!(stderr(&refused).contains(message), "{}", stderr(&refused));
     }
+
     let keys = || succeed(&mut member.etcdctl(&["get", "/", "--prefix", "--keys-only"]));
     let mut check = RunningProgram::start(&mut member.etcdctl(&["check", "perf", "--prefix=/p/"]));
     wait_until("the check writes", || keys().contains("/p/"));

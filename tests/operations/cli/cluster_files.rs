@@ -90,6 +90,7 @@ fn init_says_what_the_loss_of_a_machine_costs() {
         printed.contains("only on db.example") && printed.contains("Alerts reach nobody"),
         "{printed}"
     );
+
     let chain = [
         "order.listen 0.0.0.0:2391",
         "order.advertise db.example:2391",
@@ -101,6 +102,7 @@ fn init_says_what_the_loss_of_a_machine_costs() {
             .read("machines/10.0.0.1/catena.toml")
             .contains("[order]")
     );
+
     cluster.assert_has(
         "10.0.0.1",
         &["gateway.built-in user,chat,inventory,payment,notification,order"],
@@ -118,6 +120,7 @@ fn every_service_has_a_fixed_port() {
         &format!("[settings]\nservices = {services:?}\n{more}\n"),
     );
     cluster.succeed("update");
+
     let mut addresses = cluster.settings("10.0.0.1");
     addresses.retain(|row| row.contains(".listen "));
     assert!(
@@ -199,6 +202,7 @@ fn update_refuses_what_would_stop_machines_or_leave_orders_behind() {
         cluster.read("cluster.toml"),
         cluster.read("admin/auth.yaml"),
     );
+
     for (rule, cause) in [
         ("scope: [a]", "did you mean scopes"),
         ("methods: [GTE]", "a method is unknown"),
@@ -208,6 +212,7 @@ fn update_refuses_what_would_stop_machines_or_leave_orders_behind() {
         cluster.refuses("update", cause);
     }
     cluster.write("admin/auth.yaml", &auth);
+
     for (setting, cause) in [
         ("member.force-new-cluster = true", "set it for one machine"),
         (
@@ -221,6 +226,7 @@ fn update_refuses_what_would_stop_machines_or_leave_orders_behind() {
         );
         cluster.refuses("update", cause);
     }
+
     let moved = description.replace("on = \"10.0.0.2", "on = \"10.0.0.1");
     cluster.write("cluster.toml", &moved);
     cluster.refuses("update", "the orders are in SQLite files on 10.0.0.2");
@@ -257,6 +263,7 @@ fn move_keeps_comments_orders_and_the_settings_of_each_machine() {
     );
     cluster.succeed("move --hosts 10.0.0.2,10.0.0.9");
     assert!(cluster.read("cluster.toml").contains("# A comment."));
+
     cluster.assert_has(
         "10.0.0.9",
         &["zone a", "member.initial-cluster-state existing"],
@@ -268,6 +275,7 @@ fn move_keeps_comments_orders_and_the_settings_of_each_machine() {
             .contains("https://10.0.0.2:2379,https://10.0.0.9:2379")
     );
     assert!(!cluster.path("machines/10.0.0.1").exists());
+
     cluster.succeed("move --hosts 10.0.0.9");
     cluster.assert_has("10.0.0.9", &["order.listen 10.0.0.9:2391"]);
 }
@@ -325,6 +333,7 @@ fn directory_of_0_3_0_keeps_its_settings() {
         fs::remove_file(cluster.path(file)).unwrap();
     }
     fs::remove_dir_all(cluster.path("machines/db.example")).unwrap();
+
     let hosts = ["10.0.0.1", "10.0.0.2"];
     for host in hosts {
         let settings = OLD_SETTINGS
@@ -335,6 +344,7 @@ fn directory_of_0_3_0_keeps_its_settings() {
         cluster.write(&format!("machines/{host}/catena-member.service"), OLD_UNIT);
         fs::remove_file(cluster.path(&format!("machines/{host}/.checksums"))).unwrap();
     }
+
     // An address to listen on is also the advertised one.
     let relevant = |host| {
         let mut rows = cluster.settings(host);
@@ -344,6 +354,7 @@ fn directory_of_0_3_0_keeps_its_settings() {
     let before = hosts.map(relevant);
     cluster.succeed("update");
     assert_eq!(hosts.map(relevant), before);
+
     cluster.succeed("move --hosts 10.0.0.1,10.0.0.2,10.0.0.3");
     cluster.assert_has(
         "10.0.0.3",
@@ -397,13 +408,16 @@ fn units_pass_the_checks_of_systemd() {
 fn move_locks_out_the_machines_whose_folders_are_lost() {
     let (cluster, _) = Cluster::init("");
     cluster.succeed("client reports");
+
     let issued = cluster.read("admin/issued-keys");
     for lost in ["machines", "clients"] {
         fs::remove_dir_all(cluster.path(lost)).unwrap();
     }
+
     cluster.refuses("rekey client reports", "is lost");
     cluster.refuses("lock-out client report", "not a folder of this cluster");
     cluster.succeed("move --hosts 10.0.0.1,10.0.0.8,10.0.0.9");
+
     let renewals = cluster.read("machines/10.0.0.8/renewals");
     let keys = issued.lines().map(|line| line.split_once(' ').unwrap());
     let locked_out = keys.filter(|(key_id, _)| renewals.contains(&format!("locked-out {key_id}")));

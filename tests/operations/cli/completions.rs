@@ -18,9 +18,11 @@ fn offered(args: &[&str]) -> Vec<String> {
         index = args.len() - 1,
         previous = before.last().unwrap(),
     );
+
     let program = framework::catena_binary();
     let done = output(Command::new("bash").args(["-c", &script]).arg(program));
     assert!(done.status.success(), "{}", stderr(&done));
+
     let mut offered: Vec<_> = stdout(&done).lines().map(str::to_owned).collect();
     offered.sort();
     offered
@@ -35,12 +37,14 @@ fn bash_completes_commands_and_flags() {
         offered(&["catena", "run", "--gateway-l"]),
         ["--gateway-listen"]
     );
+
     let shells = offered(&["catena", "completions", ""]);
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
         assert!(shells.iter().any(|offered| offered == shell), "{shells:?}");
         let done = output(catena().args(["completions", shell]));
         assert!(done.status.success() && stdout(&done).contains("doctor"));
     }
+
     let refused = output(catena().args(["completions", "tcsh"]));
     assert_eq!(refused.status.code(), Some(2), "{}", stderr(&refused));
 }

@@ -34,6 +34,7 @@ impl NameServer {
                 datagrams.send_to(&response, client).unwrap();
             }
         });
+
         thread::spawn(move || {
             for mut stream in streams.incoming().flatten() {
                 let mut length = [0; 2];
@@ -65,6 +66,7 @@ fn response(query: &[u8], records: &Records, records_max: usize) -> Vec<u8> {
         query[12..].starts_with(&encoded.collect::<Vec<_>>().concat())
     };
     let found: Vec<_> = records.iter().filter(|(name, _)| is_asked(name)).collect();
+
     let mut response = query.to_vec();
     response[2] |= 0x80;
     match found.len() {

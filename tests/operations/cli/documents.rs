@@ -24,9 +24,11 @@ impl System {
         let mut command = catena();
         command.args(["up", "--members=1", &format!("--first-port={port}")]);
         command.args([format!("--http-port={http}"), format!("--grpc-port={grpc}")]);
+
         let mut running =
             RunningProgram::start(command.arg("--data-dir").arg(dir.path().join("data")));
         running.wait_for("All members are ready");
+
         let system = Self {
             _running: running,
             dir,
@@ -236,6 +238,7 @@ fn names_that_match_nothing_and_doubtful_units_get_warnings() {
         });
         system.succeed(&format!("ctl config rm {target}"));
     }
+
     let response = system.put_over_http("shop/d.yaml", DENY_ADMIN);
     assert!(
         response
@@ -308,6 +311,7 @@ fn single_values_and_percentages_take_effect() {
         r#"mesh: {rules: {shop: {deny: {from: report, paths: "/a, /admin/*"}}}}"#,
     );
     assert!(!system.admits_admin());
+
     let route = |services: &str| {
         format!("gateway: {{routes: {{path: /shop, methods: PATCH, services: {services}}}}}")
     };
@@ -315,10 +319,13 @@ fn single_values_and_percentages_take_effect() {
         "gateway a.yaml",
         &route("[{name: shop, weight: 99.5%}, {name: shop, version: 2, weight: 0.5%}]"),
     );
+
     let routes = stdout(&system.succeed("routes --path /shop --method PATCH"));
     assert!(routes.contains("99500"), "{routes}");
+
     let incomplete = route("[shop, {name: report, weight: 10%}]");
     system.assert_refused("gateway a.yaml", &incomplete, "add up to 100%");
+
     let split =
         |entries: &str| format!("upstreams: {{shop: {{breaker: false, split: {entries}}}}}");
     system.publish(

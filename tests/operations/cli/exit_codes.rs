@@ -62,12 +62,14 @@ impl Programs {
     fn walk(&self, path: &str, lines: &mut Vec<String>) {
         let help = output(&mut self.command(&format!("{path} -h")));
         assert!(help.status.success(), "{path}: {}", stderr(&help));
+
         let help = stdout(&help);
         let list = help.lines().skip_while(|line| *line != "Commands:").skip(1);
         let names: Vec<&str> = list
             .map_while(|line| line.strip_prefix("  ")?.split(' ').next())
             .filter(|name| !["", "help", "etcdctl"].contains(name))
             .collect();
+
         if SELF_CONTAINED.contains(&path) || NOT_RUN.contains(&path) {
             lines.push(format!("{path} --no-such-flag"));
         } else {
@@ -76,6 +78,7 @@ impl Programs {
         if !names.is_empty() {
             lines.push(format!("{path} no-such-command"));
         }
+
         for name in names {
             self.walk(&format!("{path} {name}"), lines);
         }
@@ -88,6 +91,7 @@ fn every_command_fails_if_it_cannot_do_its_work() {
     for program in ["catena", "etcdctl", "etcdutl"] {
         programs.walk(program, &mut lines);
     }
+
     for deep in [
         "catena ctl config gray put",
         "etcdctl snapshot save",
@@ -95,6 +99,7 @@ fn every_command_fails_if_it_cannot_do_its_work() {
     ] {
         assert!(lines.iter().any(|line| line == deep), "{lines:?}");
     }
+
     let mut wrong = Vec::new();
     // Many commands wait for the store, so they run together.
     for batch in lines.chunks(100) {

@@ -10,6 +10,7 @@ fn version_has_the_four_lines_of_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let etcd = dir.path().join("etcd");
     std::os::unix::fs::symlink(framework::catena_binary(), &etcd).unwrap();
+
     let as_etcd = stdout(&output(under_name(&etcd).arg("--version")));
     let lines: Vec<&str> = as_etcd.lines().collect();
     assert_eq!(lines.len(), 4, "{as_etcd}");
@@ -24,6 +25,7 @@ fn version_has_the_four_lines_of_etcd() {
         stdout(&output(catena().args(["server", "-version"]))),
         as_etcd
     );
+
     let own = stdout(&output(catena().arg("version")));
     assert!(
         own.starts_with("catena ") && own.contains("etcd 3.7.1"),
@@ -181,6 +183,7 @@ fn invalid_configuration_file_is_reported_by_path() {
         "name: a\nelection-timeout: 100\nheartbeat-interval: 100\n",
     )
     .unwrap();
+
     // The flag and the variable are ignored if there is a file.
     let refused = output(
         catena()
@@ -189,12 +192,15 @@ fn invalid_configuration_file_is_reported_by_path() {
             .env("ETCD_ELECTION_TIMEOUT", "0"),
     );
     assert_eq!(refused.status.code(), Some(1));
+
     let message =
         "--election-timeout[100ms] should be at least as 5 times as --heartbeat-interval[100ms]";
     assert!(stderr(&refused).contains(message), "{}", stderr(&refused));
     fs::write(&path, "heartbeat-interval: often\n").unwrap();
+
     let refused = output(catena().arg("server").env("ETCD_CONFIG_FILE", &path));
     assert_eq!(refused.status.code(), Some(1));
+
     let message = stderr(&refused);
     assert!(
         message.contains("catena.yml") && message.contains("heartbeat-interval"),

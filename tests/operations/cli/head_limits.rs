@@ -32,6 +32,7 @@ fn flags_raise_the_limits_for_urls_and_headers() {
     );
     let _gateway = RunningProgram::start(catena().args(args.split(' ')).current_dir(dir.path()));
     wait_until("the gateway responds", || status(port, 0, "") == Some(200));
+
     let long = |bytes: usize| format!("x-long: {}\r\n", "a".repeat(bytes));
     let many = |count: usize| "x-short: a\r\n".repeat(count);
     for (case, query_bytes, headers, expected) in [

@@ -24,6 +24,7 @@ async fn history_names_the_token_of_every_change() {
         command
     };
     succeed(&mut command("ctl auth init a.yaml"));
+
     let token = succeed(&mut command(
         "ctl auth token bob --scope admin --auth a.yaml",
     ));
@@ -31,6 +32,7 @@ async fn history_names_the_token_of_every_change() {
     let _gateway = RunningProgram::start(&mut command(&format!(
         "run gateway --auth a.yaml --gateway-listen {address}"
     )));
+
     let bearer = format!("Bearer {}", token.trim());
     let send = async |method, path: &str, body: &str| {
         let headers = [("authorization", bearer.as_str()), ("if-match", "*")];
@@ -44,9 +46,11 @@ async fn history_names_the_token_of_every_change() {
         .await;
         response.ok().filter(|response| response.status < 300)
     };
+
     succeed(&mut command(
         "etcdctl put /config/v1/default/shop/a.yaml foreign",
     ));
+
     let is_served = async || send("GET", "", "").await;
     framework::wait_until(
         "the gateway serves the document",
@@ -55,6 +59,7 @@ async fn history_names_the_token_of_every_change() {
     )
     .await
     .unwrap();
+
     for (method, path, body) in [
         ("PUT", "", r#"{"content": "a: 1", "author": "alice"}"#),
         ("POST", "/rollback", r#"{"to": 1, "author": "alice"}"#),
@@ -68,6 +73,7 @@ async fn history_names_the_token_of_every_change() {
     ] {
         assert!(send(method, path, body).await.is_some(), "{method} {path}");
     }
+
     let history: Value =
         serde_json::from_str(&send("GET", "/history", "").await.unwrap().body).unwrap();
     let (entries, bob) = (&history["data"], json!({"kind": "account", "name": "bob"}));
@@ -79,6 +85,7 @@ async fn history_names_the_token_of_every_change() {
     ] {
         assert_eq!(entry["verified_author"], bob, "{history}");
     }
+
     let shown = succeed(&mut command("ctl config history shop a.yaml"));
     assert_eq!(
         shown.matches(r#"bob (claims "alice")"#).count(),

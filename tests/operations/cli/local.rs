@@ -134,12 +134,14 @@ fn a_member_is_restarted_after_the_program_was_replaced() {
     let program = dir.path().join("catena");
     let install = || fs::hard_link(framework::catena_binary(), &program).unwrap();
     install();
+
     let mut command = under_name(&program);
     command
         .args(["up", "--members", "1", "--members-only", "--first-port"])
         .arg(free_port_range(2).to_string())
         .arg("--data-dir")
         .arg(dir.path().join("data"));
+
     let mut running = RunningProgram::start(&mut command);
     let pid = pid_in(&running.wait_for("infra1 is ready (pid"));
     fs::remove_file(&program).unwrap();
@@ -247,10 +249,12 @@ fn dev_deletes_its_data() {
         .args(["dev", "--client-port", &client, "--peer-port", &peer])
         .args(["--http-port", &http, "--grpc-port", &grpc])
         .env("TMPDIR", dir.path());
+
     let mut running = RunningProgram::start(&mut command);
     running.wait_for("dev is ready on http://127.0.0.1:");
     assert!(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+
     running.signal("TERM");
     assert_eq!(running.wait().code(), Some(0));
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
@@ -300,12 +304,14 @@ fn documents_are_explained_only_for_services_that_follow_them() {
         assert!(done.status.success(), "{args:?}: {}", stderr(&done));
         stdout(&done)
     };
+
     let path = dir.path().join("app.toml");
     let document = path.to_str().unwrap();
     let set_level = |service: &str, level: &str| {
         fs::write(&path, format!("log-level = '{level}'\n")).unwrap();
         run(&["ctl", "config", "put", service, "app.toml", document]);
     };
+
     let check_level = |services: &[&str], expected: &str| {
         let explained = run(&[&["config", "explain", "--live"][..], services].concat());
         let mut rows = explained.lines().map(str::split_whitespace);
@@ -316,6 +322,7 @@ fn documents_are_explained_only_for_services_that_follow_them() {
         set_level(service, "error");
         check_level(&[service], expected);
     }
+
     // The most verbose level applies to all services of a process.
     check_level(&["user", "gateway"], "info");
     set_level("gateway", "debug");

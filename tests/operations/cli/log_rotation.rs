@@ -13,11 +13,13 @@ fn full_log_file_is_rotated_and_compressed() {
     let logs = tempfile::tempdir().unwrap();
     let log = logs.path().join("etcd.log");
     fs::write(&log, "old\n".repeat(1 << 18)).unwrap();
+
     let _running = Member::new(dir.path(), "a").start(&[
         &format!("--log-outputs={},stderr", log.display()),
         "--enable-log-rotation",
         r#"--log-rotation-config-json={"maxsize": 1, "compress": true}"#,
     ]);
+
     wait_until("there is a new file and a compressed backup", || {
         let entries = fs::read_dir(logs.path()).unwrap().flatten();
         let mut names: Vec<_> = entries.map(|entry| entry.file_name()).collect();

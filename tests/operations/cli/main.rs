@@ -79,6 +79,7 @@ impl RunningProgram {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
+
         let (sender, lines) = channel();
         let out: Box<dyn std::io::Read + Send> = Box::new(child.stdout.take().unwrap());
         let err: Box<dyn std::io::Read + Send> = Box::new(child.stderr.take().unwrap());
@@ -91,6 +92,7 @@ impl RunningProgram {
                 }
             });
         }
+
         Self {
             child,
             lines,

@@ -40,9 +40,11 @@ fn a_member_ends_by_the_signal_that_stopped_it() {
         let mut running = RunningProgram::start(&mut member(&dir.path().join("data")));
         running.wait_for("ready to serve client requests");
         running.signal(name);
+
         let line = running.wait_for("received signal; shutting down");
         assert!(line.contains(&format!("\"signal\":\"{word}\"")), "{line}");
         assert_eq!(running.wait().signal(), Some(number));
+
         let errors: Vec<_> = running
             .seen
             .iter()
@@ -106,11 +108,13 @@ fn a_port_in_use_is_named() {
     let mut first = member(&dir.path().join("first"));
     let mut running = RunningProgram::start(&mut first);
     running.wait_for("ready to serve client requests");
+
     let mut second = catena();
     second.args(first.get_args()).arg(format!(
         "--data-dir={}",
         dir.path().join("second").display()
     ));
+
     let refused = output(&mut second);
     assert_eq!(refused.status.code(), Some(1));
     assert!(

@@ -56,6 +56,7 @@ fn status_prints_the_contents_of_a_snapshot() {
         (&shown["revision"], &shown["totalKey"]),
         (&2.into(), &1.into())
     );
+
     let table =
         output(etcdutl(dir.path(), &["snapshot", "status", "--write-out=table"]).arg(&file));
     assert!(
@@ -112,6 +113,7 @@ fn boolean_flags_can_have_a_value() {
     let mut bytes = std::fs::read(&path).unwrap();
     bytes.truncate(bytes.len() - 32);
     std::fs::write(&path, bytes).unwrap();
+
     for (flag, code) in [
         ("--skip-hash-check=false", 1),
         ("--skip-hash-check=true", 0),
@@ -140,6 +142,7 @@ fn damaged_snapshot_leaves_no_usable_data_directory() {
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[5000] ^= 1;
     std::fs::write(&path, bytes).unwrap();
+
     let data = dir.path().join("data");
     let refused = output(
         catena()

@@ -56,17 +56,20 @@ fn doctor_judges_the_certificate_of_a_member() {
 fn expiry_and_a_port_that_also_serves_http_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     init(dir.path());
+
     let member = Member::new(dir.path(), "a");
     let (both, only_tls) = (member.client_port, free_port());
     let urls =
         format!("http://127.0.0.1:{both},https://127.0.0.1:{both},https://127.0.0.1:{only_tls}");
     let mut command = member.command();
     command.current_dir(dir.path()).args(FILES.split(' '));
+
     let mut running = RunningProgram::start(command.args(["--listen-client-urls", &urls]));
     running.wait_for("the client TLS certificate expires within");
     if !running.seen.iter().any(|line| line.contains(READY)) {
         running.wait_for(READY);
     }
+
     for port in [both, only_tls] {
         let arguments = format!("doctor chat --cacert=c/admin/ca.pem --endpoints=127.0.0.1:{port}");
         let report = stdout(&output(&mut catena_in(dir.path(), &arguments)));
@@ -96,11 +99,13 @@ fn cluster_commands_print_steps_that_work() {
         let copied = fs::read_to_string(dir.path().join("catena-member/catena.toml"));
         assert_eq!(copied.unwrap(), settings);
     }
+
     let refusal = stderr(&output(&mut catena_in(
         dir.path(),
         "cluster add 127.0.0.1 --dir c",
     )));
     assert!(refusal.contains("catena cluster replace"), "{refusal}");
+
     let advice = succeed(&mut catena_in(
         dir.path(),
         "cluster client chat~default --dir c",
@@ -168,6 +173,7 @@ fn history_names_the_identity_that_the_store_has_verified() {
     let dir = tempfile::tempdir().unwrap();
     init(dir.path());
     fs::write(dir.path().join("a.yaml"), "a: 1").unwrap();
+
     let member = Member::new(dir.path(), "a");
     let address = format!("127.0.0.1:{}", member.client_port);
     let flags = format!(
@@ -180,17 +186,20 @@ fn history_names_the_identity_that_the_store_has_verified() {
             .args(flags.split(' ')),
     );
     running.wait_for(READY);
+
     let run = |login: &str, line: &str| {
         let files = "--cacert=c/admin/ca.pem --cert=c/admin/client.pem --key=c/admin/client.key";
         let line = format!("{line} {files} --endpoints=https://{login}{address}");
         succeed(catena_in(dir.path(), &line).env("USER", "alice"))
     };
     run("root:wrong@", "ctl config put shop a.yaml a.yaml");
+
     for line in ["user add root:secret", "auth enable"] {
         run("", &format!("etcdctl {line}"));
     }
     run("root:secret@", "ctl config rm shop a.yaml");
     run("", "ctl config rollback shop a.yaml 1");
+
     let history = run("", "ctl config history shop a.yaml");
     let rows = Vec::from_iter(history.lines().skip(1));
     for (row, author) in ["certificate:root", "store-user:root", "unverified"]
@@ -202,6 +211,7 @@ fn history_names_the_identity_that_the_store_has_verified() {
             "{history}"
         );
     }
+
     assert!(
         rows[0].starts_with('2') && rows[1].contains("deleted"),
         "{history}"

@@ -153,10 +153,12 @@ impl Member {
             self.store.put(name, "here").await
         })
         .await?;
+
         let user = json!({"name": name, "email": format!("{name}@example.com"), "age": 30});
         // An attempt that has timed out may have created the user.
         let (status, body) = self.call("POST", "/users", &[], &user.to_string()).await?;
         ensure!(matches!(status, 201 | 409), "{body}");
+
         let order = r#"{"items": [{"sku": "tea", "quantity": 1}]}"#;
         let (status, body) = self
             .call("POST", "/orders", &[("idempotency-key", name)], order)

@@ -93,6 +93,7 @@ impl Chain {
             format!("--endpoints={}", self.store.endpoints()),
         ];
         args.extend(flags.iter().map(|flag| (*flag).to_owned()));
+
         let mut addresses = BTreeMap::new();
         for &service in services {
             let address = match service {
@@ -102,12 +103,14 @@ impl Chain {
             args.extend([service.to_owned(), format!("--{service}-listen={address}")]);
             addresses.insert(service.to_owned(), address);
         }
+
         for (flag, value) in &self.flags {
             let owner = flag.split('-').next().unwrap_or_default();
             if services.contains(&owner) || !(SERVICES.contains(&owner) || owner == "collector") {
                 args.push(format!("--{flag}={value}"));
             }
         }
+
         let process = Process {
             args,
             addresses,
@@ -157,6 +160,7 @@ impl Chain {
                 ready.with_context(|| format!("{last:?}"))?;
             }
         }
+
         for path in ["/orders", "/products", "/balance", "/notifications"] {
             poll(&format!("{path} is routed"), async || {
                 let response = self.gateway.request("GET", path, "", "").await.ok()?;

@@ -209,10 +209,12 @@ impl Events {
                 self.received.push_str(&String::from_utf8_lossy(&chunk));
                 continue;
             };
+
             let line: String = self.received.drain(..=end).collect();
             if line == "event: end\n" {
                 return Ok(None);
             }
+
             if let Some(id) = line.strip_prefix("id: ") {
                 id.trim_end().clone_into(&mut self.last_id);
             }

@@ -89,6 +89,7 @@ impl Load {
                 let response = self.gateway.call("POST", &path, "", Value::Null).await?;
                 ensure!([202, 409].contains(&response.status), "{response:?}");
             }
+
             ids.push(id);
             if let Some(oldest) = ids.len().checked_sub(OPEN_MAX) {
                 self.gateway.result(user, &ids[oldest]).await?;
@@ -116,6 +117,7 @@ impl Load {
             }
             assert_eq!(shop.balance(user).await?, cents - sold * PRICE, "{user}");
             all_sold += sold;
+
             for (list, field) in [("orders", "id"), ("notifications", "orderId")] {
                 let path = format!("/{list}?user={user}&limit=100");
                 let all = poll(&path, async || {
@@ -129,6 +131,7 @@ impl Load {
             }
         }
         assert_eq!(shop.available().await?, STOCK - all_sold);
+
         let orders = accepted.len();
         let expected = format!("compared orders: {orders}, findings: 0, need manual repair: 0");
         assert_eq!(chain.ctl("reconcile").await?, [expected]);

@@ -86,6 +86,7 @@ fn main() -> ExitCode {
     if let Some(code) = orders::example::run_if_requested() {
         return code;
     }
+
     let mut suite = Suite::from_args();
     cluster::add(&mut suite);
     chart::add(&mut suite);
@@ -93,6 +94,7 @@ fn main() -> ExitCode {
     own_services::add(&mut suite);
     orders::servers::add(&mut suite);
     observe::skywalking::add(&mut suite);
+
     for case in CASES.concat() {
         suite.add(case.name().to_owned(), move || run(case));
     }

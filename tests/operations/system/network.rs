@@ -32,11 +32,13 @@ impl Network {
     /// Creates the hosts, and moves the calling thread to that of the client.
     pub(crate) fn enter() -> Result<Self> {
         static COUNT: AtomicU32 = AtomicU32::new(0);
+
         let name = format!(
             "r{}x{}",
             process::id() % 1_000_000,
             COUNT.fetch_add(1, Relaxed)
         );
+
         let script = framework::root().join("tests/store/robustness/tools/netns3.sh");
         let network = Self {
             script: Tool::new(script).env("NS", &name).env("NET", "10.77.0"),

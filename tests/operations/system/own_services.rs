@@ -33,6 +33,7 @@ async fn run_go_example(is_embedded: bool) -> Result<()> {
         format!("--gateway-listen={gateway}"),
         format!("--user-listen={user}"),
     ];
+
     let etcd = match is_embedded {
         true => None,
         false => Some(Cluster::start(Setup::new(Target::Etcd(Release::V37), 1)).await?),
@@ -50,11 +51,13 @@ async fn run_go_example(is_embedded: bool) -> Result<()> {
         ]),
         false => args.push(format!("--endpoints={endpoints}")),
     }
+
     let catena = Tool::new(framework::catena_binary());
     let _services = catena.spawn(&args)?;
     let ctl = catena
         .env("CATENA_ENDPOINTS", &endpoints)
         .leading_arg("ctl");
+
     let greeter = greeter.leading_arg("-listen=127.0.0.1:0");
     let greeter = greeter.leading_arg(&format!("-endpoints={endpoints}"));
     with_time_limit(

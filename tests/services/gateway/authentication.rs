@@ -104,13 +104,16 @@ async fn tokens_of_another_library_are_judged_correctly() {
     };
     let output = program.run::<&str>(&[]).unwrap().ok().unwrap();
     let cases: Value = serde_json::from_str(&output).unwrap();
+
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("auth.json");
     fs::write(&path, cases["settings"].to_string()).unwrap();
+
     let (_store, kv) = start_store().await;
     let gateway = start(kv, AuthSource::File(path)).await;
     let tokens = cases["tokens"].as_array().unwrap();
     assert!(tokens.len() >= 40);
+
     for case in tokens {
         let response = get(&gateway, "/users", case["token"].as_str().unwrap()).await;
         let expected = if case["valid"] == true { 200 } else { 401 };
@@ -218,10 +221,12 @@ async fn a_logout_continues_if_the_client_disconnects() {
     let tokens = log_in(&gateway, "open sesame").await;
     let access = field(&tokens, "access_token");
     assert_eq!(get(&gateway, "/users", &access).await.status, 200);
+
     // The server drops the future of a request when its client disconnects.
     let authenticator = gateway.app.authenticator().unwrap();
     let refresh = field(&tokens, "refresh_token");
     let _unfinished = authenticator.log_out(&refresh).now_or_never();
+
     wait_until("the access token is refused", STEP_TIMEOUT, async || {
         (get(&gateway, "/users", &access).await.status == 401).then_some(())
     })
@@ -249,6 +254,7 @@ async fn a_refresh_token_that_was_used_twice_ends_its_session_also_after_an_inte
     let (_store, kv) = start_store().await;
     let (_directory, auth) = settings_file();
     create_account(&kv, &[]).await;
+
     let gateway = start(kv, auth).await;
     let authenticator = gateway.app.authenticator().unwrap();
     for polls in 1..8 {
@@ -271,6 +277,7 @@ async fn passwords_cannot_be_guessed_quickly() {
     let (_store, kv) = start_store().await;
     let (_directory, auth) = settings_file();
     let gateway = start(kv, auth).await;
+
     let (start, mut guesses) = (Instant::now(), 0);
     let refused = loop {
         let response = log_in(&gateway, "guess").await;
@@ -278,6 +285,7 @@ async fn passwords_cannot_be_guessed_quickly() {
             break response;
         }
         guesses += 1;
+
         // Five guesses are allowed at once, and then one every twelve seconds. A slow machine may
         // need more than twelve seconds for the first five.
         let allowed = 5 + start.elapsed().as_secs() / 12;
@@ -287,12 +295,14 @@ async fn passwords_cannot_be_guessed_quickly() {
             start.elapsed()
         );
     };
+
     assert!(guesses >= 5, "only {guesses} guesses are allowed");
     assert_eq!(
         (refused.status, &refused.reason()[..]),
         (429, "TOO_MANY_LOGINS")
     );
     assert!(refused.headers.contains_key("retry-after"));
+
     // Behind a proxy, all clients have the same address. The others can still log in.
     let other = serde_json::json!({"username": "bob", "password": "guess"});
     let response = post(&gateway, "/auth/login", &other).await;
@@ -403,10 +413,12 @@ async fn tokens_do_not_wait_for_the_keys_of_other_issuers() {
         "audience": "shop",
         "jwks-url": format!("http://{}/", silent.local_addr().unwrap()),
     });
+
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("auth.json");
     let settings = serde_json::json!({"auth": {"issuers": [issuer]}});
     fs::write(&path, settings.to_string()).unwrap();
+
     let gateway = start(kv.clone(), AuthSource::File(path)).await;
     let (_directory, other) = settings_file();
     let other = other.read(kv, "default", Keyring::default()).await.unwrap();

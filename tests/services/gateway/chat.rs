@@ -62,6 +62,7 @@ async fn all_clients_get_all_messages_in_the_same_order() {
         );
         ChatService::new(ChatOptions::new(Arc::new(kv.unwrap()), "default"))
     });
+
     let mut readers = Vec::new();
     let mut senders = Vec::new();
     for (index, service) in services.iter().enumerate() {
@@ -72,6 +73,7 @@ async fn all_clients_get_all_messages_in_the_same_order() {
             senders.push((name, sender));
         }
     }
+
     for number in 0..MESSAGES {
         for (name, sender) in &senders {
             let message = Message {
@@ -81,6 +83,7 @@ async fn all_clients_get_all_messages_in_the_same_order() {
             sender.send(Ok(message)).await.unwrap();
         }
     }
+
     let conversations = timeout(TIME_LIMIT, futures_util::future::join_all(readers)).await;
     let conversations = conversations.unwrap();
     let first = conversations[0].as_ref().unwrap();
@@ -91,6 +94,7 @@ async fn all_clients_get_all_messages_in_the_same_order() {
             .collect();
         assert!(numbers.iter().copied().eq(0..MESSAGES), "{numbers:?}");
     }
+
     for other in &conversations {
         assert_eq!(other.as_ref().unwrap(), first);
     }

@@ -77,6 +77,7 @@ async fn blocked_write_ends_at_its_deadline() {
         })
         .await;
         let other = lock(&gateway).await;
+
         let mut client = Client::connect(Version::Http1, gateway.address()).await;
         let body = json!({"name": "a", "email": "a@b.c"}).to_string();
         let timeout = CLIENT_TIMEOUT.as_millis().to_string();
@@ -84,6 +85,7 @@ async fn blocked_write_ends_at_its_deadline() {
             ("content-type", "application/json"),
             ("x-request-timeout-ms", timeout.as_str()),
         ];
+
         let start = Instant::now();
         let late = client.call_with("POST", "/users", &headers, &body).await;
         assert_eq!(
@@ -91,9 +93,11 @@ async fn blocked_write_ends_at_its_deadline() {
             (504, "DEADLINE_EXCEEDED")
         );
         assert!(start.elapsed() >= CLIENT_TIMEOUT / 2);
+
         // SQLite's readers do not wait for a writer.
         retry_until(&mut client, ("GET", None), &[404]).await;
         unlock(other).await;
+
         // The connection that writes is free again. The late write may or may not have been
         // applied.
         retry_until(&mut client, ("POST", Some(&body)), &[201, 409]).await;
@@ -104,6 +108,7 @@ async fn blocked_write_ends_at_its_deadline() {
 async fn late_grpc_call_returns_deadline_exceeded() {
     let gateway = TestGateway::start().await;
     let other = lock(&gateway).await;
+
     // A plain HTTP/2 client, because tonic's channel has a timeout of its own and would return
     // `Cancelled`.
     let mut client = Client::connect(Version::Http2, gateway.user_address).await;
@@ -113,6 +118,7 @@ async fn late_grpc_call_returns_deadline_exceeded() {
         ("te", "trailers"),
         ("grpc-timeout", "300m"),
     ];
+
     let late = client
         .call_with("POST", create, &headers, CREATE_USER)
         .await;
@@ -120,11 +126,13 @@ async fn late_grpc_call_returns_deadline_exceeded() {
         (late.status, &late.headers["grpc-status"]),
         (200, &HeaderValue::from(4))
     );
+
     let headers = [
         ("content-type", "application/grpc"),
         ("te", "trailers"),
         ("grpc-timeout", "0m"),
     ];
+
     let expired = client
         .call_with("POST", create, &headers, CREATE_USER)
         .await;
@@ -162,6 +170,7 @@ fn gateway_recording(recorded: Arc<Mutex<Option<HeaderMap>>>) -> Gateway {
             )
         }
     });
+
     let registry = Arc::new(Registry::new().unwrap());
     Gateway::new(GatewayOptions {
         users: UserClient::remote(Outbound::new(LONG_TIMEOUT).transport(service)),
@@ -188,6 +197,7 @@ async fn remaining_deadline_trace_and_language_are_forwarded() {
         .header("traceparent", format!("00-{id}-b7ad6b7169203331-01"))
         .header("accept-language", "en")
         .body(Body::empty());
+
     let response = gateway_recording(recorded.clone())
         .app()
         .oneshot(request.unwrap())
@@ -195,10 +205,12 @@ async fn remaining_deadline_trace_and_language_are_forwarded() {
         .unwrap();
     assert_eq!(response.status(), 404);
     response.into_body().collect().await.unwrap();
+
     let headers = recorded.lock().unwrap().take().unwrap();
     let timeout = headers["grpc-timeout"].to_str().unwrap();
     let micros: u64 = timeout.strip_suffix('u').unwrap().parse().unwrap();
     assert!((1..=29_995_000).contains(&micros), "{timeout}");
+
     let parent = headers["traceparent"].to_str().unwrap();
     assert!(
         parent.contains(id) && !parent.contains("b7ad6b7169203331"),

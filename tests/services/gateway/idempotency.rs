@@ -66,6 +66,7 @@ async fn concurrent_requests_with_one_key_are_executed_once() {
         .iter()
         .filter(|response| response.status == 201 && !is_replayed(response));
     assert_eq!(executed.count(), 1);
+
     for response in &responses {
         let is_running = || response.reason() == "IDEMPOTENCY_KEY_IN_USE";
         assert!(response.status == 201 || is_running(), "{response:?}");

@@ -85,6 +85,7 @@ async fn slow_requests_time_out() {
         ..Options::default()
     })
     .await;
+
     // The request headers are missing or incomplete.
     for bytes in ["", "GET /ping HTTP/1.1\r\nho"] {
         let response = exchange(gateway.address(), bytes).await;
@@ -93,6 +94,7 @@ async fn slow_requests_time_out() {
             "{bytes:?}: {response:?}"
         );
     }
+
     // The body is incomplete.
     let head = "POST /users HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 10\r\n\r\n{";
     let response = exchange(gateway.address(), head).await;
@@ -112,6 +114,7 @@ async fn idle_connection_is_closed_without_a_response() {
         ..Options::default()
     })
     .await;
+
     let response = exchange(
         gateway.address(),
         "GET /ping HTTP/1.1\r\nhost: localhost\r\n\r\n",
@@ -133,6 +136,7 @@ async fn chunked_body_size_is_limited() {
         ..Options::default()
     })
     .await;
+
     let bytes = "POST /users HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
         transfer-encoding: chunked\r\nconnection: close\r\n\r\nb\r\n{         }\r\n0\r\n\r\n";
     let response = exchange(gateway.address(), bytes).await;

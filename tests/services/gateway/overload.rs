@@ -82,6 +82,7 @@ async fn send_requests(mut client: Client, count: usize) -> Responses {
             responses.answered += 1;
             continue;
         }
+
         let reason = response.reason();
         let is_refusal = matches!(&*reason, "QUEUE_FULL" | "QUEUE_TIMEOUT");
         assert!(response.status == 503 && is_refusal, "{response:?}");

@@ -35,6 +35,7 @@ impl GatewayProcess {
         let file = directory.path().join("auth.yaml");
         let template = AuthSettings::template("catena").unwrap();
         fs::write(&file, format!("{template}  access: {access}\n")).unwrap();
+
         let catena = Tool::new(Target::Catena.program().unwrap())
             .env("CATENA_ENDPOINTS", &store.members[0].endpoint());
         let auth = format!("--auth={}", file.display());
@@ -48,9 +49,11 @@ impl GatewayProcess {
                 {"path": "/catena.user.v1.Users/{method}", "url": format!("http://{user}")},
             ],
         }});
+
         let put = ["ctl", "config", "put", "gateway", "a.json", "-"];
         let put = catena.run_with_input(&put, &document.to_string());
         put.unwrap().ok().unwrap();
+
         let line = format!(
             "run gateway user chat {auth} --user-database=store: \
              --gateway-listen={gateway} --user-listen={user} --chat-listen={chat}"
@@ -65,6 +68,7 @@ impl GatewayProcess {
             let ready = ready.await;
             ready.unwrap_or_else(|error| panic!("{error}: {}", running.output()));
         }
+
         Self {
             running,
             catena,

@@ -73,17 +73,20 @@ async fn a_public_site_opens_no_built_in_service() {
     let access = json!(paths.map(|path| json!({"path": path, "public": true})));
     let process = GatewayProcess::start(access, &[]).await;
     assert_eq!(process.send("GET /app/a", &[], "").await.status, 200);
+
     let table = process.run("routes").replace(['{', '}'], "");
     let annotated: Vec<_> = table
         .lines()
         .filter(|row| row.contains(" catena-"))
         .collect();
     assert!(annotated.len() > 10, "{table}");
+
     for row in annotated {
         let cells: Vec<_> = row.split_whitespace().collect();
         let line = format!("{} {}", cells[0], cells[2]);
         assert_eq!(process.send(&line, &[JSON], "").await.status, 401, "{line}");
     }
+
     for (service, path) in [
         (process.gateway, "/catena.user.v1.Users/Get"),
         (process.user, "/catena.user.v1.Users/Create"),
@@ -100,6 +103,7 @@ async fn a_public_site_opens_no_built_in_service() {
         assert_eq!(response.headers["grpc-status"], "16", "{path}");
         assert_eq!(client.call("GET", "/metrics", None).await.status, 401);
     }
+
     for (path, who, why) in [
         (
             "/app/a/b",
@@ -141,8 +145,10 @@ async fn tokens_of_programs_are_listed_and_revoked_by_subject() {
             .await
             .status
     };
+
     let token = process.token(Some("metrics"));
     process.run(&format!("ctl auth token other {}", process.auth));
+
     let listed = process.run("ctl auth tokens --subject bob");
     assert!(
         listed.contains("metrics") && listed.lines().count() == 2,
@@ -154,10 +160,12 @@ async fn tokens_of_programs_are_listed_and_revoked_by_subject() {
             .run("ctl auth revoke --subject bob")
             .contains("1 listed")
     );
+
     let refused = wait_until("the token is refused", STEP_TIMEOUT, async || {
         (status(&token).await == 401).then_some(())
     });
     refused.await.unwrap();
+
     let listed = process.run("ctl auth tokens");
     assert!(
         listed.contains("other") && listed.lines().count() == 2,

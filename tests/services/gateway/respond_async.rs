@@ -43,6 +43,7 @@ async fn start_with_policy(kv: &Arc<dyn Kv>, policy: Value) -> Killable<TestGate
         },
         ..Options::default()
     };
+
     Killable::start(async move || {
         let gateway = TestGateway::start_with(options).await;
         gateway.set_policies(json!({"paths": [policy]}));
@@ -220,12 +221,14 @@ async fn rate_limits_count_a_job_once() {
     let policy = json!({"path": "/work", "respond-async": true, "limits": [limit]});
     let gateway = start_with_policy(&kv, policy).await;
     gateway.gate.release(2);
+
     let mut client = gateway.client().await;
     for _ in 0..2 {
         let job = create(&mut client, "{}").await;
         let response = wait_for_response(&mut client, &job, &[]).await;
         assert_eq!(response["status"], 200);
     }
+
     let refused = client
         .call_with("POST", "/work", &[JSON, ASYNC], "{}")
         .await;
@@ -383,6 +386,7 @@ async fn a_saved_identity_ends_with_its_session_and_its_account() {
         let saved = authenticator.save(&identity).unwrap();
         let (restored, _) = authenticator.restore(&saved, STEP_TIMEOUT).await.unwrap();
         assert_eq!(restored.subject(), name);
+
         match name {
             "revoked" => auth::revoke(&*kv, "default", token).await.unwrap(),
             "deleted" => assert!(accounts.delete(name).await.unwrap()),
@@ -394,6 +398,7 @@ async fn a_saved_identity_ends_with_its_session_and_its_account() {
                 accounts.put(&account, "secret".to_owned()).await.unwrap();
             }
         }
+
         let error = authenticator.restore(&saved, STEP_TIMEOUT).await;
         assert!(error.unwrap_err().is(expected), "{name}");
     }

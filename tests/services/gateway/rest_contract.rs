@@ -38,6 +38,7 @@ async fn every_response_has_the_envelope() {
         );
         assert_eq!(response.json()["code"], response.status);
     }
+
     let ping = client.call("GET", "/ping", None).await.body;
     assert_eq!(
         ping,
@@ -59,6 +60,7 @@ async fn internal_errors_are_not_revealed() {
         .execute(&pool)
         .await
         .unwrap();
+
     for path in ["/user/1", "/users", "/trouble/panic"] {
         let response = client.call("GET", path, None).await;
         assert_eq!(
@@ -123,12 +125,14 @@ async fn validation_messages_default_to_chinese() {
         })
         .await;
         let mut client = client(&gateway).await;
+
         let minor = json!({"name": "a", "email": "a@b.c", "age": 17}).to_string();
         let response = client.call("POST", "/users", Some(&minor)).await;
         assert_eq!(
             response.json()["details"],
             json!([{"field": "age", "rule": "gte", "message": "年龄不能小于18"}])
         );
+
         let blank = json!({"name": " ", "email": "a@b.c"}).to_string();
         let response = client.call("POST", "/users", Some(&blank)).await;
         assert_eq!(response.json()["details"][0]["message"], "用户名不能为空");
@@ -144,6 +148,7 @@ fn route_table_has_all_user_operations() {
             .iter()
             .any(|route| (route.method, route.path) == (method, path))
     };
+
     for (method, path) in [
         ("POST", "/users"),
         ("GET", "/users/{id}"),

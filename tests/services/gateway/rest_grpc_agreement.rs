@@ -39,6 +39,7 @@ fn random_id(rng: &mut SmallRng) -> String {
         "用户",
         "a/b",
     ];
+
     match rng.random_range(0..4) {
         0 | 1 => rng.random_range(1..USERS * 2).to_string(),
         2 => (*ODD.choose(rng).unwrap()).to_owned(),
@@ -104,6 +105,7 @@ async fn check_agreement(transport: Transport, seed: u64) {
     })
     .await;
     create_users(&gateway).await;
+
     let mut rest = Client::connect(Version::Http2, gateway.address()).await;
     let mut grpc = UserServiceClient::new(gateway.user_channel());
     let mut rng = SmallRng::seed_from_u64(seed);
@@ -130,6 +132,7 @@ async fn local_and_discovered_services_answer_alike() {
     let seed = rand::random();
     let gateway = TestGateway::start().await;
     create_users(&gateway).await;
+
     let options = Options {
         transport: Transport::Discovered,
         ..Options::default()
@@ -139,6 +142,7 @@ async fn local_and_discovered_services_answer_alike() {
         .register(Scheme::Grpc, gateway.user_address, ("user", ""))
         .await;
     discovering.wait_for("/user/1").await;
+
     let mut local = Client::connect(Version::Http2, gateway.address()).await;
     let mut found = Client::connect(Version::Http2, discovering.address()).await;
     let mut rng = SmallRng::seed_from_u64(seed);

@@ -89,6 +89,7 @@ async fn open_streams(gateway: SocketAddr, authorization: &str) -> Vec<Stream> {
             streams.push(Stream::Events(response.into_body()));
         }
     }
+
     for path in [OWN_STREAM, FORWARDED_SOCKET] {
         let mut stream = TcpStream::connect(gateway).await.unwrap();
         let handshake = format!(
@@ -97,6 +98,7 @@ async fn open_streams(gateway: SocketAddr, authorization: &str) -> Vec<Stream> {
             sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
         );
         stream.write_all(handshake.as_bytes()).await.unwrap();
+
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
             head.push(stream.read_u8().await.unwrap());

@@ -30,6 +30,7 @@ async fn generated_requests_get_described_responses() {
             return;
         }
     };
+
     let gateway = TestGateway::with_authentication().await;
     let authorization = gateway.log_in("ann", &["admin", "metrics"]).await;
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
@@ -38,11 +39,13 @@ async fn generated_requests_get_described_responses() {
         ("content-type", "application/json"),
         ("if-none-match", "\"9\""),
     ];
+
     // The users and documents that the generated requests read and change.
     let users = (1..=10).map(|number| {
         let user = json!({"name": "a", "email": format!("{number}@b.c")});
         ("POST", "/users", user)
     });
+
     let document = "/v1/config/default/shop/a.txt";
     let rule = json!({"rule": "some", "match": {"ids": ["one"]}, "content": "c"});
     let documents = [
@@ -55,6 +58,7 @@ async fn generated_requests_get_described_responses() {
         let created = client.call_with(method, path, &headers, &body).await;
         assert!(created.status < 300, "{created:?}");
     }
+
     let url = format!("http://{}", gateway.address());
     // The gateway runs in the other threads.
     let output = program

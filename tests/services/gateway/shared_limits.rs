@@ -11,6 +11,7 @@ async fn gateways_share_a_limit() {
     let (mut store, kv) = start_store().await;
     let limit = json!({"rate": "60/24h", "burst": 30, "by": "route", "shared": true});
     let policies = json!({"paths": [{"path": "/hello", "limits": [limit]}]});
+
     let mut clients = Vec::new();
     let mut gateways = Vec::new();
     for _ in 0..3 {
@@ -23,10 +24,12 @@ async fn gateways_share_a_limit() {
         clients.push(gateway.client().await);
         gateways.push(gateway);
     }
+
     let known = r#"catena_policy_limit_gateways{limit="60/24h by route",policy="/hello"} 3"#;
     for gateway in &gateways {
         gateway.wait_for_metric(known).await;
     }
+
     let mut allowed = 0;
     for _ in 0..20 {
         for client in &mut clients {
@@ -35,6 +38,7 @@ async fn gateways_share_a_limit() {
         }
     }
     assert!((27..=33).contains(&allowed), "{allowed} requests");
+
     // Without the store, the gateways keep their shares.
     store.members[0].kill().unwrap();
     for client in &mut clients {
@@ -122,6 +126,7 @@ async fn limits_in_redis_hold_after_its_clock_was_set_back() -> anyhow::Result<(
     else {
         return Ok(());
     };
+
     let redis = Redis::connect(&server.url())?;
     let policies = json!({"paths": [
         {"path": "/hello", "limits": [{"rate": "1/s", "shared": true}]},
@@ -132,13 +137,16 @@ async fn limits_in_redis_hold_after_its_clock_was_set_back() -> anyhow::Result<(
     };
     let gateway = TestGateway::start_with(options).await;
     gateway.set_policies(policies);
+
     let mut client = gateway.client().await;
     let response = client.call_with("GET", "/hello", &[], "").await;
     assert_eq!(response.status, 200);
+
     // Times that were stored before the change are in the future.
     let script = "for _, key in ipairs(redis.call('KEYS', '*')) do redis.call('SET', key, '9e15') end \
                   return {}";
     redis.run(&Script::new(script), &[], &[]).await;
+
     let allowed = wait_until("a request is allowed", STEP_TIMEOUT, async || {
         let response = client.call_with("GET", "/hello", &[], "").await;
         (response.status == 200).then_some(())

@@ -35,6 +35,7 @@ async fn stopped_listener_finishes_requests_in_flight() {
         let mut client = Client::connect(version, address).await;
         let request = client.request("GET", "/trouble/gate", &[], "");
         let response = tokio::spawn(async move { client.try_send(request).await });
+
         framework::wait_until(
             "the request is in flight",
             Duration::from_secs(20),
@@ -48,6 +49,7 @@ async fn stopped_listener_finishes_requests_in_flight() {
         )
         .await
         .unwrap();
+
         let gate = gateway.gate.clone();
         let open_when_closed = async {
             framework::wait_until(
@@ -59,6 +61,7 @@ async fn stopped_listener_finishes_requests_in_flight() {
             .unwrap();
             gate.release(1);
         };
+
         tokio::join!(gateway.app.shut_down(), open_when_closed);
         assert_eq!(response.await.unwrap().unwrap().status, 200, "{version:?}");
         gateway.user.close().await;
@@ -76,6 +79,7 @@ async fn streams_outlive_connection_timeouts() {
         write_idle: Duration::from_millis(50),
         ..ConnectionLimits::GRPC
     };
+
     let limits = options.connections;
     let gateway = TestGateway::start_with(options).await;
     let listener = loopback().await;
@@ -90,6 +94,7 @@ async fn streams_outlive_connection_timeouts() {
         watch.next().await.unwrap().unwrap().status(),
         ServingStatus::Serving
     );
+
     tokio::time::sleep(3 * idle).await;
     gateway
         .app
@@ -118,6 +123,7 @@ async fn health_and_reflection_are_served() {
         .await
         .unwrap();
     }
+
     let mut reflection = ServerReflectionClient::new(gateway.user_channel());
     let request = ServerReflectionRequest {
         message_request: Some(MessageRequest::ListServices(String::new())),
@@ -128,16 +134,19 @@ async fn health_and_reflection_are_served() {
         .await
         .unwrap()
         .into_inner();
+
     let response = answers.next().await.unwrap().unwrap().message_response;
     let Some(MessageResponse::ListServicesResponse(list)) = response else {
         panic!("{response:?}");
     };
+
     let mut names: Vec<_> = list
         .service
         .into_iter()
         .map(|service| service.name)
         .collect();
     names.sort();
+
     let served = [
         "catena.user.v1.Users",
         "example.UserService",
@@ -146,12 +155,14 @@ async fn health_and_reflection_are_served() {
         "grpc.reflection.v1alpha.ServerReflection",
     ];
     assert_eq!(names, served);
+
     let request = v1alpha::ServerReflectionRequest {
         message_request: Some(OldRequest::FileContainingSymbol(
             "example.UserService".to_owned(),
         )),
         ..v1alpha::ServerReflectionRequest::default()
     };
+
     let mut old =
         v1alpha::server_reflection_client::ServerReflectionClient::new(gateway.user_channel());
     let answers = old
@@ -163,6 +174,7 @@ async fn health_and_reflection_are_served() {
         response.message_response,
         Some(OldResponse::FileDescriptorResponse(_))
     ));
+
     let mut client = UserServiceClient::new(gateway.user_channel());
     let missing = client
         .get_user(UserRequest {

@@ -180,6 +180,7 @@ async fn logins_work_and_end_with_any_stored_generation() {
     let (kv, authenticator) = (gateway.app.kv(), gateway.app.authenticator().unwrap());
     let key = "/auth/v1/default/accounts/ann";
     gateway.log_in("ann", &[]).await;
+
     let stored = kv.range(request::get(key)).await.unwrap();
     let stored: Value = serde_json::from_slice(&stored.kvs[0].view().value).unwrap();
     for mut account in [

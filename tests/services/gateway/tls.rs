@@ -61,6 +61,7 @@ impl Server {
             fs::write(&path, client_ca.cert.pem()).unwrap();
             files.client_ca = Some(path);
         }
+
         let gateway = TestGateway::start_with(Options {
             tls: Some(files),
             ..options
@@ -83,6 +84,7 @@ fn client_config(trusted: &[&Identity], own: Option<&Identity>) -> ClientConfig 
     for server in trusted {
         roots.add(server.cert.der().clone()).unwrap();
     }
+
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -113,6 +115,7 @@ async fn clients_select_the_version_of_http() {
         config.alpn_protocols = protocols.collect();
         connect(server.address(), config).await
     };
+
     for (offered, selected, version) in [
         (&["http/1.1", "h2"][..], Some("h2"), Version::Http2),
         (&["http/1.1"], Some("http/1.1"), Version::Http1),
@@ -194,6 +197,7 @@ async fn plain_http_is_refused_with_an_explanation() {
         (400, "HTTPS_REQUIRED".to_owned())
     );
     assert_eq!(response.json()["message"], "this port needs https");
+
     // The response arrives although the server reads no request, and the connection is closed.
     let body = "x".repeat(1 << 20);
     let request = format!(
@@ -221,6 +225,7 @@ fn tls_1_1_hello() -> Vec<u8> {
         &[0, 8, 0, 13, 0, 4, 0, 2, 4, 1],
     ]
     .concat();
+
     let length = hello.len() as u8;
     [
         &[0x16, 3, 1, 0, length + 4, 1, 0, 0, length][..],

@@ -32,6 +32,7 @@ impl Shop {
             .drain_delay(Duration::ZERO)
             .auth(auth.map(|file| AuthSource::File(file.to_owned())));
         let app = App::with_store(kv, settings).unwrap();
+
         let sender = get(async |identity: Identity| identity.subject().to_owned());
         let keys = app.authenticator().map(routes::auth::router);
         let router = Router::new().route("/{*rest}", sender);

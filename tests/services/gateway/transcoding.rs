@@ -189,14 +189,17 @@ async fn websocket_becomes_a_bidirectional_stream() {
                    sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==";
     let mut socket = open(&gateway, "/shop/chat?room=hall", upgrade).await;
     read_until(&mut socket, "\r\n\r\n").await;
+
     for text in ["one", "two"] {
         let frame = text_frame(&format!(r#"{{"text":"{text}"}}"#));
         socket.write_all(&frame).await.unwrap();
         let expected = format!(r#""room":"hall","from":"","text":"{text}""#);
         read_until(&mut socket, &expected).await;
     }
+
     // An empty text ends the client's side. Then the service ends the stream too.
     socket.write_all(&text_frame("")).await.unwrap();
+
     let rest = read_to_end(&mut socket).await;
     let close_frame = [0x88, 2, 0x03, 0xe8];
     assert!(rest.ends_with(&close_frame), "{rest:?}");

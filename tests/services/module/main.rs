@@ -21,6 +21,7 @@ fn main() -> ExitCode {
     if env::var_os(IS_PROGRAM).is_some() {
         return catena::main_with(&[&notes::NotesModule]);
     }
+
     let mut suite = Suite::from_args();
     suite.add(
         "service_appears_in_dev_ctl_doctor_and_the_gateway".to_owned(),
@@ -106,6 +107,7 @@ async fn up_and_run() -> Result<()> {
     let up = catena.spawn(&words(&line))?;
     up.wait_for_output(", notes").await?;
     wait_for_note(gateway, "Ann").await?;
+
     // The gateway balances between this instance and that of `up`.
     let run = catena.spawn(&words("run notes --notes-signature=Cy"))?;
     wait_for_note(gateway, "Cy").await?;
@@ -123,10 +125,12 @@ async fn access_rule() -> Result<()> {
     let file = dir.path().join("auth.yaml");
     let init = format!("ctl auth init {}", file.display());
     catena.run(&words(&init))?.ok()?;
+
     let public =
         fs::read_to_string(&file)? + "  access:\n    - { path: /notes.Notes/Read, public: true }\n";
     let rule = "    - { path: '/notes/{topic}', scopes: [admin] }\n";
     fs::write(&file, public.clone() + rule)?;
+
     let line = format!(
         "run notes --registry=embedded --data-dir={} --listen-client-urls=http://127.0.0.1:{store} \
          --advertise-client-urls=http://127.0.0.1:{store} --listen-peer-urls=http://127.0.0.1:{peer} \
@@ -136,6 +140,7 @@ async fn access_rule() -> Result<()> {
     );
     let run = catena.spawn(&words(&line))?;
     run.wait_for_output("notes.Notes").await?;
+
     let wait_for = async |needs_token: bool| {
         wait_until("the rules apply", STEP_TIMEOUT, async || {
             let address = format!("127.0.0.1:{notes}");
@@ -144,6 +149,7 @@ async fn access_rule() -> Result<()> {
         })
         .await
     };
+
     wait_for(true).await?;
     fs::write(&file, public)?;
     wait_for(false).await

@@ -83,14 +83,17 @@ pub(crate) async fn node_registers_and_finds_instances(tool: Tool) -> Result<()>
     let _cluster = Cluster::start(1).await?;
     let start = || Program::start(&tool, &Cluster::address(0), "dev");
     let (one, other) = (start()?, start()?);
+
     // More concurrent requests than an account may have failed logins.
     let services: String = (0..30).map(|number| format!(" s{number}")).collect();
     let for_all = |command| format!("{command} SHOP{services}");
     other.expect(&for_all("count"), "0").await?;
+
     for (program, count) in [(&one, "1"), (&other, "2")] {
         program.expect(&for_all("register"), "true").await?;
         other.expect_soon(&for_all("count"), count).await?;
     }
+
     other.expect("call SHOP s0", "node").await?;
     one.expect("deregister SHOP s0", "true").await?;
     other.expect_soon("count SHOP s0", "1").await?;

@@ -34,6 +34,7 @@ impl Cluster {
         catena
             .run(&["ctl", "auth", "init", &format!("{path}/auth.yaml")])?
             .ok()?;
+
         let up = format!(
             "up --nacos --members {members} --auth {path}/auth.yaml --data-dir {path}/data {flags}"
         );
@@ -46,6 +47,7 @@ impl Cluster {
             );
             Ok(printed)
         });
+
         let printed = printed.await?;
         let pids = (1..=members).map(|number| {
             let (_, rest) = printed.split_once(&format!("infra{number} is ready (pid "))?;

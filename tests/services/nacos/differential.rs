@@ -86,11 +86,13 @@ impl Pair {
                 .filter(|name| names.contains(&json!(name)))
                 .collect())
         };
+
         let (nacos, catena) = (list(&self.nacos).await?, list(&self.catena).await?);
         ensure!(
             catena.is_subset(&nacos),
             "{request}: {catena:?}, but in Nacos {nacos:?}"
         );
+
         for name in nacos.difference(&catena) {
             let query = json!({"namespace": namespace, "groupName": group, "serviceName": name});
             let found = &self.nacos.ok("ServiceQuery", query).await?["serviceInfo"];
@@ -115,6 +117,7 @@ async fn subscribe(
             client.ok("SubscribeService", request).await?;
         }
     }
+
     let record = move |push: &Value| {
         let info = &push["serviceInfo"];
         let service = format!("{namespace} {} {}", info["groupName"], info["name"]);
@@ -137,14 +140,17 @@ pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
     let login: Value = serde_json::from_str(&login.body)?;
     let token = login["accessToken"].as_str().context("a token")?;
     open_api::compare(token, cluster.dir.path()).await?;
+
     Pair::connect(token)
         .await?
         .compare_push_of_a_document()
         .await?;
+
     let mut pairs = Vec::new();
     for _ in 0..CONNECTIONS {
         pairs.push(Pair::connect(token).await?);
     }
+
     let (from_nacos, from_catena) = (Pushed::default(), Pushed::default());
     let mut subscribers = JoinSet::new();
     for namespace in NAMESPACES {
@@ -152,12 +158,14 @@ pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
         subscribers.spawn(subscribe(nacos, namespace, from_nacos.clone()).await?);
         subscribers.spawn(subscribe(catena, namespace, from_catena.clone()).await?);
     }
+
     let mut has_pushes = false;
     for step in 1..=STEPS {
         let index = rng.random_range(0..CONNECTIONS);
         if rng.random_ratio(1, 25) {
             pairs[index] = Pair::connect(token).await?;
         }
+
         let ((kind, change), reads) = match rng.random() {
             true => change_of_instances(&mut rng, index),
             false => change_of_document(&mut rng),
@@ -170,6 +178,7 @@ pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
                 })
                 .await?;
             }
+
             if step % CHECK_INTERVAL == 0 {
                 eventually(
                     "the same pushes and services",
@@ -182,6 +191,7 @@ pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
                             " Nacos: {nacos:?}\nCatena: {catena:?}"
                         );
                         messages::check(&json!(nacos), &json!(catena))?;
+
                         for namespace in NAMESPACES {
                             for group in GROUPS {
                                 pairs[index].compare_services(namespace, group).await?;
@@ -195,6 +205,7 @@ pub(crate) async fn same_responses_as_nacos(java: Tool) -> Result<()> {
             }
             anyhow::Ok(())
         };
+
         compared
             .await
             .with_context(|| format!("seed {seed}, step {step}: {kind} {change}"))?;
@@ -224,12 +235,14 @@ fn change_of_instances(rng: &mut SmallRng, connection: usize) -> (Request, [Requ
             "metadata": pick(rng, &[&json!({}), &json!({"version": "2", "a": ""})]),
         })
     };
+
     let place = json!({
         "namespace": pick(rng, &NAMESPACES),
         "groupName": pick(rng, &GROUPS),
         "serviceName": pick(rng, &SERVICES),
     });
     let (mut change, mut query) = (place.clone(), place);
+
     let (kind, action) = pick(
         rng,
         &[
@@ -238,11 +251,13 @@ fn change_of_instances(rng: &mut SmallRng, connection: usize) -> (Request, [Requ
             ("BatchInstance", "batchRegisterInstance"),
         ],
     );
+
     change["type"] = action.into();
     change["instance"] = instance(rng, 1);
     change["instances"] = (1..=rng.random_range(1..4))
         .map(|port| instance(rng, port))
         .collect();
+
     let all = query.clone();
     query["cluster"] = pick(rng, &["", "East", "East,DEFAULT"]).into();
     query["healthyOnly"] = rng.random::<bool>().into();
@@ -263,6 +278,7 @@ fn change_of_document(rng: &mut SmallRng) -> (Request, [Request; 2]) {
     change["casMd5"] = pick(rng, &["", "", "0", FIRST_MD5]).into();
     change["additionMap"] = json!({"type": "yaml"});
     listened["md5"] = pick(rng, &["", FIRST_MD5]).into();
+
     let listen = json!({"listen": true, "configListenContexts": [listened]});
     let kind = pick(rng, &["ConfigPublish", "ConfigPublish", "ConfigRemove"]);
     (

@@ -47,18 +47,21 @@ fn main() -> ExitCode {
             move |tool| clients::completes_a_session(library, tool),
         );
     }
+
     add(
         &mut suite,
         "clients::node::registers_and_finds_instances",
         program::install_node,
         clients::node_registers_and_finds_instances,
     );
+
     let all = || {
         Library::IN_OUTAGES
             .map(Library::install)
             .into_iter()
             .collect()
     };
+
     add(
         &mut suite,
         "clients::calls_outlive_the_leader_and_the_quorum",
@@ -71,6 +74,7 @@ fn main() -> ExitCode {
         frameworks::install_spring,
         |java| frameworks::spring_example(java, String::new()),
     );
+
     add(
         &mut suite,
         "frameworks::spring_example_on_etcd",
@@ -83,6 +87,7 @@ fn main() -> ExitCode {
         || Ok((frameworks::install_spring()?, frameworks::install_dubbo()?)),
         |(spring, dubbo)| frameworks::calls_outlive_the_leader(spring, dubbo),
     );
+
     add(
         &mut suite,
         "differential::same_responses_as_nacos",
@@ -123,6 +128,7 @@ fn run_case(mut command: Command, test: &str) -> Result<()> {
         .args(["--exact", test])
         .stdin(Stdio::null())
         .output()?;
+
     let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     ensure!(
         output.status.success() && printed.contains(" 1 passed"),

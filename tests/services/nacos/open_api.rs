@@ -37,11 +37,13 @@ pub(crate) async fn compare(token: &str, dir: &Path) -> Result<()> {
             let catena = send(servers[1], &line.replace("=ID", &ids[1]), token).await?;
             messages::check(&nacos, &catena).map(|()| [nacos, catena])
         };
+
         let limit = if differences.is_empty() {
             AGREEMENT_TIMEOUT
         } else {
             AGREEMENT_TIMEOUT / 20
         };
+
         let responses = match line.starts_with("GET") {
             true => eventually("the same response", limit, compare).await,
             false => compare().await,
@@ -65,6 +67,7 @@ async fn archives_are_exchanged(servers: [&str; 2], token: &str, dir: &Path) -> 
             .run(&["-sS", "--noproxy", "*", &url, flag, value])?
             .ok()
     };
+
     let files = ["nacos.zip", "catena.zip"].map(|name| dir.join(name).display().to_string());
     for (server, file) in servers.iter().zip(&files) {
         send(
@@ -79,6 +82,7 @@ async fn archives_are_exchanged(servers: [&str; 2], token: &str, dir: &Path) -> 
             token,
         )
         .await?;
+
         curl(
             server,
             "/v1/cs/configs?exportV2=true&tenant=from&ids=",
@@ -86,6 +90,7 @@ async fn archives_are_exchanged(servers: [&str; 2], token: &str, dir: &Path) -> 
             file,
         )?;
     }
+
     for path in [
         "/v3/admin/cs/config/import?namespaceId=to",
         "/v1/cs/configs?import=true&namespace=to",
@@ -102,6 +107,7 @@ async fn archives_are_exchanged(servers: [&str; 2], token: &str, dir: &Path) -> 
         });
         messages::check(&nacos?.parse()?, &catena?.parse()?).context(path)?;
     }
+
     for server in servers {
         let found = &send(
             server,

@@ -38,6 +38,7 @@ impl Library {
             )
             .map(|it| it.leading_arg("NacosClient"))
         };
+
         match self {
             Self::Java2 => java_client("2.5.1"),
             Self::Java3 => java_client("3.2.1"),

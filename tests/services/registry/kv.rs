@@ -90,6 +90,7 @@ async fn errors_are_those_of_the_store(fixture: &Fixture) -> Result<()> {
         empty.is(catena_api::errors::EMPTY_KEY) && !empty.is_unknown_outcome(),
         "{empty}"
     );
+
     let put = PutRequest {
         lease: 0x7777,
         ..request::put(key(fixture, "k"), "")
@@ -99,6 +100,7 @@ async fn errors_are_those_of_the_store(fixture: &Fixture) -> Result<()> {
         unleased.is_lease_not_found() && !unleased.is_unknown_outcome(),
         "{unleased}"
     );
+
     let error = fixture
         .kv
         .lease_revoke(0x7777)
@@ -153,6 +155,7 @@ async fn watch_starts_at_the_given_revision(fixture: &Fixture) -> Result<()> {
     let _history = HISTORY_LOCK.read().await;
     let key = key(fixture, "k");
     fixture.put(&key, "1").await?;
+
     let revision = fixture.put(&key, "2").await?;
     fixture.put(&key, "3").await?;
     let watch = WatchCreateRequest {
@@ -161,6 +164,7 @@ async fn watch_starts_at_the_given_revision(fixture: &Fixture) -> Result<()> {
     };
     let mut old = fixture.kv.watch(watch).await?;
     ensure!(values(&mut old, 2).await? == ["2", "3"]);
+
     let mut new = fixture.kv.watch(request::watch(key.clone())).await?;
     fixture.put(&key, "4").await?;
     ensure!(values(&mut new, 1).await? == ["4"]);
@@ -204,6 +208,7 @@ async fn watch_reports_progress(fixture: &Fixture) -> Result<()> {
             }
         }
     };
+
     timeout(STEP_TIMEOUT, progress).await??;
     Ok(())
 }
@@ -245,6 +250,7 @@ async fn future_and_compacted_revisions_are_distinguished(fixture: &Fixture) -> 
         compacted.is_compacted() && !compacted.is_future_revision(),
         "{compacted}"
     );
+
     let future = fixture
         .kv
         .range(at(1 << 40))
@@ -289,6 +295,7 @@ async fn lock_passes_to_the_next_waiter(fixture: &Fixture) -> Result<()> {
     let first = Mutex::new(session(fixture).await?, &name).lock().await?;
     let waiting = Mutex::new(session(fixture).await?, &name);
     let waiting = tokio::spawn(async move { waiting.lock().await });
+
     let queue = request::get_prefix(format!("{name}/"));
     framework::wait_until("the second waits", STEP_TIMEOUT, async || {
         let keys = fixture.kv.range(queue.clone()).await.ok()?;
@@ -296,6 +303,7 @@ async fn lock_passes_to_the_next_waiter(fixture: &Fixture) -> Result<()> {
     })
     .await?;
     ensure!(!waiting.is_finished());
+
     let before = first.revision();
     first.unlock().await?;
     let second = timeout(STEP_TIMEOUT, waiting).await???;
@@ -358,14 +366,17 @@ async fn leader_proclaims_and_resigns(fixture: &Fixture) -> Result<()> {
         Ok(String::from_utf8(value.to_vec())?)
     };
     ensure!(next().await? == "first");
+
     leadership.proclaim("again").await?;
     ensure!(next().await? == "again");
+
     let other = Election::new(session(fixture).await?, &name);
     let campaign = tokio::spawn(async move { other.campaign("second").await });
     leadership.resign().await?;
     let second = timeout(STEP_TIMEOUT, campaign).await???;
     ensure!(next().await? == "second");
     second.resign().await?;
+
     let none = election::leader(fixture.kv.as_ref(), name.as_bytes()).await;
     ensure!(none.is_err_and(|error| error.is(catena_api::errors::ELECTION_NO_LEADER)));
     Ok(())
@@ -385,8 +396,10 @@ async fn leadership_can_fence_a_transaction(fixture: &Fixture) -> Result<()> {
         failure: Vec::new(),
     };
     ensure!(fixture.kv.txn(work.clone()).await?.succeeded);
+
     session.close().await?;
     ensure!(!fixture.kv.txn(work).await?.succeeded);
+
     let late = leadership.proclaim("late").await;
     ensure!(late.is_err_and(|error| error.is(catena_api::errors::ELECTION_NOT_LEADER)));
     Ok(())

@@ -93,21 +93,25 @@ fn main() -> ExitCode {
                 kind.run(async |fixture| (case.run)(&fixture).await)
             });
         }
+
         for case in DEDICATED
             .iter()
             .chain(DEDICATED_ONCE.iter().filter(|_| once))
         {
             add(&mut suite, kind, case, run_dedicated);
         }
+
         for case in COMPLETE_HISTORY {
             add(&mut suite, kind, case, |kind, case| {
                 kind.run_with_dedicated_store(async |store| (case.run)(&store.fixture()).await)
             });
         }
+
         if once {
             add_interop(&mut suite, kind);
         }
     }
+
     for kind in store_kind::three_member_clusters(&runtime) {
         add(
             &mut suite,
@@ -116,6 +120,7 @@ fn main() -> ExitCode {
             run_dedicated,
         );
     }
+
     let exit_code = suite.run();
     // Embedded stores must be dropped before the runtime that they run on.
     drop(kinds);

@@ -73,6 +73,7 @@ async fn put_once(kv: &dyn Kv, n: usize) -> Result<()> {
         success: vec![request::put(format!("n/{n}"), n.to_string()).op()],
         failure: Vec::new(),
     };
+
     let done = async {
         loop {
             match kv.txn(write.clone()).await {
@@ -92,10 +93,12 @@ async fn session_and_watch_survive_a_restart(target: Target) -> Result<()> {
     let mut watcher = kv.watch(request::watch_prefix("n/")).await?;
     put_once(kv.as_ref(), 0).await?;
     ensure!(values(&mut watcher, 1).await? == ["0"]);
+
     cluster.members[0].kill()?;
     cluster.members[0].start()?;
     put_once(kv.as_ref(), 1).await?;
     ensure!(values(&mut watcher, 1).await? == ["1"]);
+
     // Renewals continue: each one extends the lease and changes the state.
     let mut state = session.state();
     for _ in 0..3 {
@@ -104,6 +107,7 @@ async fn session_and_watch_survive_a_restart(target: Target) -> Result<()> {
         ensure!(matches!(*state.borrow(), LeaseState::Alive { .. }));
     }
     session.close().await?;
+
     let gone = pb::LeaseTimeToLiveRequest {
         id: session.lease(),
         keys: false,
@@ -129,9 +133,11 @@ async fn watch_survives_failure_of_each_member(target: Target) -> Result<()> {
         cluster.members[index].start()?;
         cluster.members[index].ready().await?;
     }
+
     let expected: Vec<_> = (0..written).map(|n| n.to_string()).collect();
     let seen = values(&mut watcher, written).await?;
     ensure!(seen == expected, "{seen:?}");
+
     let count = kv.range(request::get_prefix("n/")).await?.count;
     ensure!(usize::try_from(count)? == written);
     Ok(())
@@ -145,6 +151,7 @@ async fn client_leaves_a_hanging_member(target: Target) -> Result<()> {
         ..Options::default()
     };
     let (cluster, kv) = start_with(target, 3, options).await?;
+
     // The TTL leaves room for the election after a leader hangs.
     let session = session(&kv, 10).await?;
     let mut watcher = kv.watch(request::watch_prefix("n/")).await?;
@@ -155,6 +162,7 @@ async fn client_leaves_a_hanging_member(target: Target) -> Result<()> {
         ensure!(values(&mut watcher, 1).await? == [index.to_string()]);
         member.resume()?;
     }
+
     ensure!(matches!(
         *session.state().borrow(),
         LeaseState::Alive { .. }
@@ -169,17 +177,20 @@ async fn watch_of_a_compacted_revision_ends(target: Target) -> Result<()> {
         let put = kv.put(request::put("k", n.to_string())).await?;
         revision = put.header.context("the response has no header")?.revision;
     }
+
     let compaction = pb::CompactionRequest {
         revision,
         physical: false,
     };
     kv.compact(compaction).await?;
+
     let watch = pb::WatchCreateRequest {
         start_revision: revision - 2,
         ..request::watch("k")
     };
     let end = timeout(STEP_TIMEOUT, kv.watch(watch).await?.next()).await?;
     ensure!(end == Err(Error::Compacted { revision }), "{end:?}");
+
     let read = pb::RangeRequest {
         revision: revision - 2,
         ..request::get("k")
@@ -196,12 +207,14 @@ async fn fragmented_events_are_reassembled(target: Target) -> Result<()> {
     const KEYS: usize = 120;
     // An event contains the previous value as well, so one revision has more than 2 MB of events.
     const VALUE_BYTES: usize = 11 << 10;
+
     let (_cluster, kv) = start(target, 1).await?;
     let watch = pb::WatchCreateRequest {
         prev_kv: true,
         fragment: true,
         ..request::watch_prefix("f/")
     };
+
     let mut watcher = kv.watch(watch).await?;
     for byte in [b'a', b'b'] {
         let put = |n| request::put(format!("f/{n:03}"), vec![byte; VALUE_BYTES]).op();
@@ -225,6 +238,7 @@ async fn mutex_excludes_the_lock_service(target: Target) -> Result<()> {
         let name = "m".into();
         async move { service.lock(lockpb::LockRequest { name, lease: 0 }).await }
     });
+
     // The service's key follows this client's.
     let both = |keys: &pb::RangeResponse| keys.count == 2;
     framework::wait_until(
@@ -234,9 +248,11 @@ async fn mutex_excludes_the_lock_service(target: Target) -> Result<()> {
     )
     .await?;
     ensure!(!taking.is_finished());
+
     let other = Mutex::new(session(&kv, 30).await?, "m");
     ensure!(other.try_lock().await?.is_none());
     held.unlock().await?;
+
     let key = timeout(STEP_TIMEOUT, taking).await???.into_inner().key;
     let third = tokio::spawn(async move { other.lock().await });
     framework::wait_until(
@@ -246,6 +262,7 @@ async fn mutex_excludes_the_lock_service(target: Target) -> Result<()> {
     )
     .await?;
     ensure!(!third.is_finished());
+
     service
         .clone()
         .unlock(lockpb::UnlockRequest { key })
@@ -264,6 +281,7 @@ async fn election_interoperates_with_the_election_service(target: Target) -> Res
     let leader = service.leader(name).await?.into_inner();
     let leader = leader.kv.context("a leader")?.view();
     ensure!(leader.value == "a" && leader.key == leadership.key());
+
     let campaign = tokio::spawn({
         let mut service = service.clone();
         let request = electionpb::CampaignRequest {
@@ -275,16 +293,19 @@ async fn election_interoperates_with_the_election_service(target: Target) -> Res
     });
     let observed = timeout(STEP_TIMEOUT, observer.next()).await??;
     ensure!(observed.kv.context("a leader")?.value() == "a");
+
     leadership.proclaim("a2").await?;
     let observed = timeout(STEP_TIMEOUT, observer.next()).await??;
     ensure!(observed.kv.context("a leader")?.value() == "a2");
     leadership.resign().await?;
+
     let won = timeout(STEP_TIMEOUT, campaign).await???.into_inner();
     let leader = won.leader.context("no leader key in the response")?;
     let observed = timeout(STEP_TIMEOUT, observer.next()).await??;
     ensure!(observed.kv.context("a leader")?.key() == leader.key);
     catena_client::election::proclaim(kv.as_ref(), &leader, "b2".into()).await?;
     catena_client::election::resign(kv.as_ref(), &leader).await?;
+
     let none = catena_client::election::leader(kv.as_ref(), b"e").await;
     ensure!(none.is_err_and(|error| error.is(catena_api::errors::ELECTION_NO_LEADER)));
     Ok(())

@@ -37,6 +37,7 @@ fn main() -> ExitCode {
                 let program = language.program()?;
                 Runtime::new()?.block_on(client_program::run(target, &program))
             });
+
             suite.add(
                 format!("{target}::secured::{}", language.name()),
                 move || {
@@ -46,6 +47,7 @@ fn main() -> ExitCode {
                 },
             );
         }
+
         for case in [
             catena_client::CASES,
             secured_store::CASES,
@@ -59,6 +61,7 @@ fn main() -> ExitCode {
             });
         }
     }
+
     suite.add("catena::chat::clients_share_a_room".to_owned(), || {
         let programs = chat::programs()?;
         Runtime::new()?.block_on(chat::clients_share_a_room(&programs))
@@ -70,6 +73,7 @@ fn main() -> ExitCode {
             Runtime::new()?.block_on(chat::lost_clients_leave_nothing_behind(&programs))
         },
     );
+
     suite.add_alone(
         "catena::chat::thousands_of_clients_share_a_service".to_owned(),
         || Runtime::new()?.block_on(chat::thousands_of_clients_share_a_service()),

@@ -177,6 +177,7 @@ async fn password_is_exchanged_for_a_token(target: Target) -> Result<()> {
     write(Remote::builder(&[&endpoint]).user("root", "p@ss")).await?;
     write(Remote::builder(&[with_login("root:p%40ss")])).await?;
     write(Remote::builder(&[with_login("root:wrong")]).user("root", "p@ss")).await?;
+
     for (builder, refusal) in [
         (Remote::builder(&[&endpoint]), errors::USER_EMPTY),
         (
@@ -201,6 +202,7 @@ async fn doctor_reports_a_wrong_password(target: Target) -> Result<()> {
         "--user-database=sqlite:{}",
         dir.path().join("users.db").display()
     );
+
     let program = Tool::new(Target::Catena.program()?);
     let check = |login: &str| {
         let endpoints = cluster.endpoints().replace("//", &format!("//{login}@"));
@@ -209,6 +211,7 @@ async fn doctor_reports_a_wrong_password(target: Target) -> Result<()> {
         program.run(&["doctor", "user", listen, &database, &endpoints])
     };
     check("root:p%40ss")?.ok()?;
+
     let error = check("root:wrong")?.err()?;
     ensure!(error.contains(errors::AUTH_FAILED.text), "{error}");
     Ok(())

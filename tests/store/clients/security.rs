@@ -79,12 +79,14 @@ pub(crate) async fn enable_authentication(cluster: &Cluster) -> Result<Remote> {
         ..AuthUserAddRequest::default()
     })
     .await?;
+
     auth.user_grant_role(AuthUserGrantRoleRequest {
         user: "root".to_owned(),
         role: "root".to_owned(),
     })
     .await?;
     auth.auth_enable(AuthEnableRequest {}).await?;
+
     let root = Remote::builder(&[cluster.endpoints()]).user("root", "p@ss");
     Ok(root.connect()?)
 }

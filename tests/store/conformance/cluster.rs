@@ -37,6 +37,7 @@ async fn every_member_is_listed(s: &Session<'_>) -> Result<()> {
         );
         ensure!(response.members.len() == s.cluster.members.len());
         ensure!(response.members.is_sorted_by_key(|member| member.id));
+
         for member in &s.cluster.members {
             let listed = response
                 .members
@@ -55,6 +56,7 @@ async fn every_member_is_listed(s: &Session<'_>) -> Result<()> {
 
 async fn ids_follow_from_urls(s: &Session<'_>) -> Result<()> {
     use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+
     let id = |bytes: &[u8]| {
         let digest = digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes);
         u64::from_be_bytes(std::array::from_fn(|place| digest.as_ref()[place]))
@@ -65,6 +67,7 @@ async fn ids_follow_from_urls(s: &Session<'_>) -> Result<()> {
         ids.push(member.id);
     }
     ids.sort_unstable();
+
     let all: Vec<u8> = ids.iter().flat_map(|id| id.to_be_bytes()).collect();
     let header = s.client.get("k").await?.header.unwrap_or_default();
     ensure!(header.cluster_id == id(&all) && ids.contains(&header.member_id));
@@ -94,6 +97,7 @@ async fn bad_urls_are_rejected(s: &Session<'_>) -> Result<()> {
             errors::BAD_URLS,
         )?;
     }
+
     let none = MemberAddRequest::default();
     ensure_error(s.client.cluster().member_add(none).await, errors::BAD_URLS)
 }
@@ -118,6 +122,7 @@ async fn unknown_members_are_not_found(s: &Session<'_>) -> Result<()> {
             .await,
         errors::MEMBER_NOT_FOUND,
     )?;
+
     let peer_urls = vec!["http://127.0.0.1:9".to_owned()];
     let update = MemberUpdateRequest {
         id: 4711,
@@ -157,6 +162,7 @@ async fn learner_can_be_added_and_removed(s: &Session<'_>) -> Result<()> {
     let (first, second) = ("http://127.0.0.1:10", "http://127.0.0.1:9");
     let count = s.cluster.members.len();
     s.wait_until_members_can_change().await?;
+
     let request = MemberAddRequest {
         peer_urls: vec![second.to_owned(), first.to_owned()],
         is_learner: true,
@@ -166,17 +172,20 @@ async fn learner_can_be_added_and_removed(s: &Session<'_>) -> Result<()> {
     ensure!(member.is_learner && member.name.is_empty());
     ensure!(member.peer_urls == [first, second], "the URLs are sorted");
     ensure!(added.members.len() == count + 1 && added.members.contains(&member));
+
     ensure_error(
         cluster
             .member_add(adding("http://127.0.0.1:11", true))
             .await,
         errors::TOO_MANY_LEARNERS,
     )?;
+
     let promote = MemberPromoteRequest { id: member.id };
     ensure_error(
         cluster.member_promote(promote).await,
         errors::LEARNER_NOT_READY,
     )?;
+
     let remove = MemberRemoveRequest { id: member.id };
     let left = cluster.member_remove(remove).await?.into_inner().members;
     ensure!(left.len() == count && s.client.members().await? == left);
@@ -195,6 +204,7 @@ async fn update_changes_urls(s: &Session<'_>) -> Result<()> {
         id,
         peer_urls: peer_urls.clone(),
     };
+
     let members = s
         .client
         .cluster()

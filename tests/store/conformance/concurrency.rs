@@ -90,6 +90,7 @@ async fn lock_is_a_key_under_the_name(s: &Session<'_>) -> Result<()> {
         .await?
         .into_inner();
     ensure!(&response.key[..] == b"l/abc");
+
     let kv = s.client.get("l/abc").await?.kvs[0].view();
     ensure!(kv.value.is_empty() && kv.lease == lease);
     ensure!(revision_of(&response.header) == kv.create_revision);
@@ -97,6 +98,7 @@ async fn lock_is_a_key_under_the_name(s: &Session<'_>) -> Result<()> {
         lock(s, "l", lease).await? == "l/abc",
         "a second lock with the same lease made another key"
     );
+
     unlock(s, "l/abc").await?;
     ensure!(s.client.get("l/abc").await?.count == 0);
     unlock(s, "l/abc").await?;
@@ -117,6 +119,7 @@ async fn lock_waits_until_the_owner_unlocks(s: &Session<'_>) -> Result<()> {
         s.client.grant(60, 2).await?.id,
     );
     lock(s, "l", first).await?;
+
     let waiting = lock(s, "l", second);
     let releasing = async {
         wait_for_key(s, "l/2", true).await?;
@@ -134,6 +137,7 @@ async fn lock_is_fair(s: &Session<'_>) -> Result<()> {
         s.client.grant(60, id).await?;
     }
     lock(s, "l", 3).await?;
+
     let order = std::cell::RefCell::new(Vec::new());
     let take = async |id: i64| {
         let key = lock(s, "l", id).await?;
@@ -145,6 +149,7 @@ async fn lock_is_fair(s: &Session<'_>) -> Result<()> {
         wait_for_key(s, "l/1", true).await?;
         take(2).await
     });
+
     let release = async {
         wait_for_key(s, "l/2", true).await?;
         unlock(s, "l/3").await?;
@@ -220,6 +225,7 @@ async fn proclaim_requires_the_leader_key(s: &Session<'_>) -> Result<()> {
     };
     s.client.election().proclaim(proclaim(won.clone())).await?;
     ensure!(&leader(s).await?.kv.unwrap_or_default().value()[..] == b"two");
+
     let stale = LeaderKey {
         rev: won.rev - 1,
         ..won
@@ -228,6 +234,7 @@ async fn proclaim_requires_the_leader_key(s: &Session<'_>) -> Result<()> {
         s.client.election().proclaim(proclaim(stale.clone())).await,
         errors::ELECTION_NOT_LEADER,
     )?;
+
     // Resigning without being the leader changes nothing and succeeds.
     s.client
         .election()
@@ -245,6 +252,7 @@ async fn resign_elects_the_next_candidate(s: &Session<'_>) -> Result<()> {
         s.client.grant(60, 2).await?.id,
     );
     let won = campaign(s, first, "one").await?;
+
     let next = campaign(s, second, "two");
     let resign = async {
         wait_for_key(s, "e/2", true).await?;
@@ -254,6 +262,7 @@ async fn resign_elects_the_next_candidate(s: &Session<'_>) -> Result<()> {
             .await?;
         anyhow::Ok(())
     };
+
     let (next, resigned) = tokio::join!(next, resign);
     resigned?;
     ensure!(next?.lease == second);
@@ -267,6 +276,7 @@ async fn candidate_whose_lease_has_ended_is_not_elected(s: &Session<'_>) -> Resu
         s.client.grant(60, 2).await?.id,
     );
     let won = campaign(s, first, "one").await?;
+
     let next = campaign(s, second, "two");
     let resign = async {
         wait_for_key(s, "e/2", true).await?;
@@ -277,6 +287,7 @@ async fn candidate_whose_lease_has_ended_is_not_elected(s: &Session<'_>) -> Resu
             .await?;
         anyhow::Ok(())
     };
+
     let (next, resigned) = tokio::join!(next, resign);
     resigned?;
     ensure!(next.is_err() == s.differs("lost-candidate"), "{next:?}");
@@ -299,6 +310,7 @@ async fn observe_follows_the_leaders(s: &Session<'_>) -> Result<()> {
     ensure!(observed(&mut stream).await? == "one");
     campaign(s, first, "uno").await?;
     ensure!(observed(&mut stream).await? == "uno");
+
     s.client
         .election()
         .resign(ResignRequest { leader: Some(won) })

@@ -109,6 +109,7 @@ async fn livez_and_readyz_list_their_checks(s: &Session<'_>) -> Result<()> {
     ] {
         let answer = ask(s, path).await?;
         ensure!(answer.status == 200 && answer.body == "ok\n", "{answer:?}");
+
         let content = answer
             .headers
             .get("content-type")
@@ -117,8 +118,10 @@ async fn livez_and_readyz_list_their_checks(s: &Session<'_>) -> Result<()> {
             content == "text/plain; charset=utf-8"
                 && answer.headers.contains_key("x-content-type-options")
         );
+
         let verbose = ask(s, &format!("{path}?verbose")).await?;
         ensure!(verbose.status == 200 && verbose.body.ends_with("ok\n"));
+
         for check in &checks {
             ensure!(
                 verbose.body.contains(&format!("[+]{check} ok\n")),
@@ -126,6 +129,7 @@ async fn livez_and_readyz_list_their_checks(s: &Session<'_>) -> Result<()> {
             );
         }
         ensure!(verbose.body.lines().count() == checks.len() + 1);
+
         let without = ask(
             s,
             &format!("{path}?verbose&exclude=serializable_read&exclude=nonsense"),
@@ -245,6 +249,7 @@ async fn metrics_have_the_names_that_alerts_need(s: &Session<'_>) -> Result<()> 
     s.cluster.client(0)?.get("k").await?;
     let answer = ask(s, "/metrics").await?;
     ensure!(answer.status == 200);
+
     let content = answer
         .headers
         .get("content-type")
@@ -253,11 +258,13 @@ async fn metrics_have_the_names_that_alerts_need(s: &Session<'_>) -> Result<()> 
         content.to_str()?.starts_with("text/plain; version=0.0.4"),
         "{content:?}"
     );
+
     let names: Vec<_> = answer
         .body
         .lines()
         .filter(|line| !line.starts_with('#'))
         .collect();
+
     for name in METRICS {
         let found = names.iter().any(|line| {
             line.strip_prefix(name)
@@ -265,9 +272,11 @@ async fn metrics_have_the_names_that_alerts_need(s: &Session<'_>) -> Result<()> 
         });
         ensure!(found, "{name} is missing");
     }
+
     let line = |start: &str| names.iter().any(|line| line.starts_with(start));
     ensure!(line("etcd_server_has_leader 1"));
     ensure!(line(r#"etcd_cluster_version{cluster_version="3.7"} 1"#));
+
     let range = r#"grpc_server_handled_total{grpc_code="OK",grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary"} "#;
     ensure!(line(range), "no line with the labels in alphabetical order");
     Ok(())
@@ -284,6 +293,7 @@ async fn grpc_health_serves(s: &Session<'_>) -> Result<()> {
     };
     let response = s.client.health().check(check("")).await?.into_inner();
     ensure!(response.status == 1, "SERVING: {response:?}");
+
     let error = s
         .client
         .health()
@@ -292,6 +302,7 @@ async fn grpc_health_serves(s: &Session<'_>) -> Result<()> {
         .err()
         .context("an error")?;
     ensure!(error.code() == Code::NotFound && error.message() == "unknown service");
+
     let mut stream = s.client.health().watch(check("")).await?.into_inner();
     ensure!(stream.message().await?.context("a status")?.status == 1);
     Ok(())
@@ -319,6 +330,7 @@ async fn unreachable_learner_does_not_fail_readyz(s: &Session<'_>) -> Result<()>
             is_learner: true,
         })
         .await?;
+
     wait_until(
         "readyz succeeds with an unreachable learner",
         Duration::from_secs(20),

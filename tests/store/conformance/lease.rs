@@ -99,6 +99,7 @@ async fn revoke_deletes_the_keys_in_one_revision(s: &Session<'_>) -> Result<()> 
             .await?;
         before = revision_of(&response.header);
     }
+
     let mut watch = WatchStream::open(&s.client);
     watch
         .create(WatchCreateRequest {
@@ -107,8 +108,10 @@ async fn revoke_deletes_the_keys_in_one_revision(s: &Session<'_>) -> Result<()> 
             ..Default::default()
         })
         .await?;
+
     let response = s.client.revoke(lease).await?;
     ensure!(revision_of(&response.header) == before + 1);
+
     let at = before + 1;
     let events = watch.events(3).await?;
     ensure!(
@@ -143,6 +146,7 @@ async fn time_to_live_shows_grant_and_keys(s: &Session<'_>) -> Result<()> {
             })
             .await?;
     }
+
     let mut response = s.client.time_to_live(lease).await?;
     response.keys.sort();
     ensure!(response.keys == ["a", "b"] && response.granted_ttl == 100);
@@ -151,6 +155,7 @@ async fn time_to_live_shows_grant_and_keys(s: &Session<'_>) -> Result<()> {
         "the remaining ttl must be rounded down, but is {}",
         response.ttl
     );
+
     let request = LeaseTimeToLiveRequest {
         id: lease,
         keys: false,
@@ -180,6 +185,7 @@ async fn keep_alive_renews_and_responds_in_order(s: &Session<'_>) -> Result<()> 
         .lease_keep_alive(requests)
         .await?
         .into_inner();
+
     for (id, ttl) in ids.into_iter().zip([50, 70, 0, 50]) {
         let response = stream
             .message()
@@ -188,6 +194,7 @@ async fn keep_alive_renews_and_responds_in_order(s: &Session<'_>) -> Result<()> 
         ensure!((response.id, response.ttl) == (id, ttl), "{response:?}");
         ensure!(response.header.is_some());
     }
+
     ensure!(
         stream.message().await?.is_none(),
         "the stream continued after the client had ended it"
@@ -206,6 +213,7 @@ async fn leases_are_listed(s: &Session<'_>) -> Result<()> {
     for id in [3, 1, 2] {
         s.client.grant(100 * id, id).await?;
     }
+
     let listed = wait_until(
         "the member has applied the grants",
         Duration::from_secs(20),
@@ -217,6 +225,7 @@ async fn leases_are_listed(s: &Session<'_>) -> Result<()> {
                 .filter(|leases| leases.len() == 3)
         },
     );
+
     let mut leases = listed.await?;
     leases.sort_unstable();
     ensure!(leases == [1, 2, 3]);
@@ -234,6 +243,7 @@ async fn expiry_deletes_keys_and_notifies_watchers(s: &Session<'_>) -> Result<()
             .await?
             .header,
     );
+
     let mut watch = WatchStream::open(&s.client);
     watch
         .create(WatchCreateRequest {
@@ -243,6 +253,7 @@ async fn expiry_deletes_keys_and_notifies_watchers(s: &Session<'_>) -> Result<()
             ..Default::default()
         })
         .await?;
+
     let events = watch.events(1).await?;
     ensure!(events == [format!("DELETE k@{}", before + 1)], "{events:?}");
     ensure!(s.client.time_to_live(lease).await?.ttl == -1);
@@ -261,6 +272,7 @@ async fn keep_alive_prevents_expiry(s: &Session<'_>) -> Result<()> {
             ..put("k", "")
         })
         .await?;
+
     wait_until(
         "the longer lease has expired",
         Duration::from_secs(20),
@@ -282,6 +294,7 @@ async fn every_member_knows_the_lease(s: &Session<'_>) -> Result<()> {
             ..put("k", "")
         })
         .await?;
+
     for place in 0..3 {
         let client = s.cluster.client(place)?;
         // After a linearizable read, this member has applied the put.
@@ -295,6 +308,7 @@ async fn every_member_knows_the_lease(s: &Session<'_>) -> Result<()> {
                 .is_some_and(|answer| answer.ttl == 100)
         );
     }
+
     s.cluster.client(1)?.revoke(lease).await?;
     for place in 0..3 {
         ensure!(s.cluster.client(place)?.get("k").await?.count == 0);

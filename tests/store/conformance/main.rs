@@ -40,6 +40,7 @@ fn main() -> ExitCode {
     let targets = if is_extended() { EXTENDED } else { DEFAULT };
     let pool = |&(target, members)| Arc::new(Pool::new(target, members));
     let pools: Vec<_> = targets.iter().map(pool).collect();
+
     let chapters = [
         kv::range::CASES,
         kv::put::CASES,
@@ -61,6 +62,7 @@ fn main() -> ExitCode {
         json_gateway::access::CASES,
         metrics::CASES,
     ];
+
     let mut suite = Suite::with_threads(THREADS);
     for cases in chapters {
         suite.add_cases(&pools, cases, session::run);

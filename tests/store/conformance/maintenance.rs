@@ -58,6 +58,7 @@ async fn status_fields_are_set(s: &Session<'_>) -> Result<()> {
         "{}",
         status.storage_version
     );
+
     ensure!(
         s.client
             .members()
@@ -65,6 +66,7 @@ async fn status_fields_are_set(s: &Session<'_>) -> Result<()> {
             .iter()
             .any(|member| member.id == status.leader)
     );
+
     ensure!(
         status.db_size > 0 && status.db_size_in_use > 0 && status.db_size_in_use <= status.db_size
     );
@@ -75,6 +77,7 @@ async fn status_fields_are_set(s: &Session<'_>) -> Result<()> {
     );
     ensure!(status.raft_index >= status.raft_applied_index && status.raft_applied_index > 0);
     ensure!(status.raft_term == header.raft_term && status.raft_term > 0);
+
     ensure!(
         !status.is_learner && status.errors.is_empty(),
         "{:?}",
@@ -98,6 +101,7 @@ async fn hash_kv_matches_recorded_values(s: &Session<'_>) -> Result<()> {
         ensure!(response.compact_revision == -1 && revision_of(&response.header) == revision);
         Ok(())
     };
+
     s.client.revision().await?;
     check(1, 1_084_519_789).await?;
     s.client.put("foo", "bar").await?;
@@ -203,6 +207,7 @@ async fn alarms_are_set_listed_and_cleared(s: &Session<'_>) -> Result<()> {
         alarm(&s.client, ACTIVATE, 5, 0).await?.is_empty(),
         "an alarm without a kind was set"
     );
+
     for _ in 0..2 {
         ensure!(alarm(&s.client, ACTIVATE, 5, NOSPACE).await? == set);
     }
@@ -212,6 +217,7 @@ async fn alarms_are_set_listed_and_cleared(s: &Session<'_>) -> Result<()> {
     );
     ensure!(alarm(&s.client, GET, 0, NOSPACE).await? == set);
     ensure!(alarm(&s.client, GET, 0, CORRUPT).await?.is_empty());
+
     let errors = s.client.status().await?.errors;
     ensure!(
         errors.len() == 1 && errors[0].trim() == "memberID:5 alarm:NOSPACE",
@@ -243,6 +249,7 @@ async fn nospace_alarm_rejects_only_growth(s: &Session<'_>) -> Result<()> {
     alarm(&s.client, ACTIVATE, 5, NOSPACE).await?;
     ensure_error(s.client.put("a", "2").await, errors::NO_SPACE)?;
     ensure_error(s.client.grant(100, 0).await, errors::NO_SPACE)?;
+
     let writing = txn(vec![], vec![], vec![put("a", "2").op()]);
     ensure_error(s.client.txn(writing).await, errors::NO_SPACE)?;
     s.client
@@ -252,6 +259,7 @@ async fn nospace_alarm_rejects_only_growth(s: &Session<'_>) -> Result<()> {
         .txn(txn(vec![], vec![delete("b", "").op()], vec![]))
         .await?;
     s.client.delete("a").await?;
+
     let last = s.client.revision().await?;
     s.client.compact(last).await?;
     ensure!(
@@ -260,6 +268,7 @@ async fn nospace_alarm_rejects_only_growth(s: &Session<'_>) -> Result<()> {
             .await?
             .is_some_and(|answer| answer.ttl == 100)
     );
+
     s.client.revoke(lease).await?;
     alarm(&s.client, DEACTIVATE, 5, NOSPACE).await?;
     s.client.put("a", "2").await?;
@@ -281,6 +290,7 @@ async fn corrupt_alarm_rejects_changes(s: &Session<'_>) -> Result<()> {
             .await,
         errors::CORRUPT,
     )?;
+
     s.client.get("a").await?;
     alarm(&s.client, DEACTIVATE, 5, CORRUPT).await?;
     ensure!(&s.client.get("a").await?.kvs[0].value()[..] == b"1");
@@ -302,14 +312,17 @@ async fn quota_raises_the_alarm(s: &Session<'_>) -> Result<()> {
     .await?;
     ensure_error::<()>(Err(status), errors::NO_SPACE)?;
     ensure_error(s.client.put("k", "v").await, errors::NO_SPACE)?;
+
     // The quota is checked first, by the member that receives the request.
     let unnamed = s.client.put("", vec![b'v'; 1_000_000]);
     ensure_error(unnamed.await, errors::NO_SPACE)?;
+
     let alarms = alarm(&s.client, GET, 0, 0).await?;
     ensure!(
         !alarms.is_empty() && alarms.iter().all(|alarm| alarm.alarm == NOSPACE),
         "{alarms:?}"
     );
+
     s.client.get("k1").await?;
     s.client.delete_with(delete("\0", "\0")).await?;
     Ok(())
@@ -332,16 +345,19 @@ async fn snapshot(client: &Client) -> Result<()> {
         (!first.version.is_empty()).then_some(())
     })
     .await?;
+
     let mut stream = client
         .maintenance()
         .snapshot(SnapshotRequest {})
         .await?
         .into_inner();
+
     let (mut file, mut digest) = (Vec::new(), None);
     let mut remaining = None;
     while let Some(part) = stream.message().await? {
         ensure!(part.version == "3.7.0", "{:?}", part.version);
         ensure!(digest.is_none(), "a message follows the digest");
+
         if let Some(before) = remaining {
             let sent = if part.remaining_bytes == 0 && before == 0 {
                 0
@@ -354,6 +370,7 @@ async fn snapshot(client: &Client) -> Result<()> {
                 part.remaining_bytes
             );
         }
+
         if remaining == Some(0) {
             digest = Some(part.blob);
         } else {
@@ -362,6 +379,7 @@ async fn snapshot(client: &Client) -> Result<()> {
             file.extend_from_slice(&part.blob);
         }
     }
+
     ensure!(file.len().is_multiple_of(512) && file.len() > 4096);
     ensure!(digest.is_some_and(|digest| digest[..] == *digest_of(&SHA256, &file).as_ref()));
     ensure!(
@@ -429,6 +447,7 @@ async fn move_leader_changes_the_leader(s: &Session<'_>) -> Result<()> {
         .move_leader(MoveLeaderRequest { target_id })
         .await?;
     ensure!(s.cluster.leader().await? == (leader + 1) % 3);
+
     let answered = wait_until(
         "the new leader accepts writes",
         Duration::from_secs(20),
@@ -439,6 +458,7 @@ async fn move_leader_changes_the_leader(s: &Session<'_>) -> Result<()> {
                 .ok()
         },
     );
+
     answered.await?;
     target.txn(TxnRequest::default()).await?;
     Ok(())

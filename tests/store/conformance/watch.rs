@@ -166,9 +166,11 @@ async fn one_revision_comes_in_one_response(s: &Session<'_>) -> Result<()> {
     s.puts(&[("c", "")]).await?;
     let mut stream = WatchStream::open(&s.client);
     stream.create(over("a", "z")).await?;
+
     let ops = vec![put("b", "1").op(), delete("c", "").op(), put("a", "1").op()];
     let response = s.client.txn(txn(vec![], ops, vec![])).await?;
     let revision = revision_of(&response.header);
+
     let response = stream.next().await?;
     let expected = [
         format!("PUT b=1@{revision}"),
@@ -191,11 +193,13 @@ async fn intervals_match_range(s: &Session<'_>) -> Result<()> {
     ] {
         stream.create(request).await?;
     }
+
     let start = s
         .puts(&[("a", ""), ("b", ""), ("c", ""), ("d", "")])
         .await?
         - 3;
     s.client.put("\0", "").await?;
+
     let mut seen = vec![String::new(); 5];
     let total = 1 + 2 + 2 + 1 + 5;
     let mut count = 0;
@@ -226,6 +230,7 @@ async fn history_is_replayed(s: &Session<'_>) -> Result<()> {
     s.client.delete("k").await?;
     let mut stream = WatchStream::open(&s.client);
     stream.create(from(first, on("k"))).await?;
+
     let events = stream.events(3).await?;
     ensure!(
         events
@@ -235,6 +240,7 @@ async fn history_is_replayed(s: &Session<'_>) -> Result<()> {
                 format!("DELETE k@{}", first + 3)
             ]
     );
+
     // The following events continue without a gap.
     s.puts(&[("k", "3")]).await?;
     ensure!(stream.events(1).await? == [format!("PUT k=3@{}", first + 4)]);
@@ -263,6 +269,7 @@ async fn compacted_start_is_cancelled(s: &Session<'_>) -> Result<()> {
     let mut stream = WatchStream::open(&s.client);
     let created = stream.create(from(last - 1, on("k"))).await?;
     ensure!(!created.canceled);
+
     let response = stream.next().await?;
     ensure!(response.canceled && response.compact_revision == last && response.events.is_empty());
     ensure!(response.watch_id == created.watch_id && response.cancel_reason.is_empty());
@@ -270,6 +277,7 @@ async fn compacted_start_is_cancelled(s: &Session<'_>) -> Result<()> {
         revision_of(&response.header) == 0
             && response.header.is_some_and(|header| header.member_id != 0)
     );
+
     // The stream itself still works.
     stream.create(on("k")).await?;
     s.puts(&[("k", "4")]).await?;
@@ -307,9 +315,11 @@ async fn prev_kv_is_sent_if_requested(s: &Session<'_>) -> Result<()> {
             ..on("k")
         })
         .await?;
+
     let first = s.puts(&[("k", "1"), ("k", "2")]).await? - 1;
     s.client.delete("k").await?;
     s.puts(&[("k", "3")]).await?;
+
     let events = stream.events(4).await?;
     let expected = [
         format!("PUT k=1@{first}"),
@@ -324,6 +334,7 @@ async fn prev_kv_is_sent_if_requested(s: &Session<'_>) -> Result<()> {
 async fn prev_kv_in_history_unless_compacted(s: &Session<'_>) -> Result<()> {
     let last = s.puts(&[("k", "1"), ("k", "2"), ("k", "3")]).await?;
     s.client.compact(last - 1).await?;
+
     let mut stream = WatchStream::open(&s.client);
     stream
         .create(WatchCreateRequest {
@@ -331,6 +342,7 @@ async fn prev_kv_in_history_unless_compacted(s: &Session<'_>) -> Result<()> {
             ..from(last - 1, on("k"))
         })
         .await?;
+
     let events = stream.events(2).await?;
     let expected = [
         format!("PUT k=2@{}", last - 1),
@@ -347,13 +359,16 @@ async fn filters_drop_events(s: &Session<'_>) -> Result<()> {
             .create(WatchCreateRequest { filters, ..on("k") })
             .await?;
     }
+
     let first = s.puts(&[("k", "1")]).await?;
     s.client.delete("k").await?;
+
     let mut seen = vec![Vec::new(); 4];
     while seen.iter().map(Vec::len).sum::<usize>() < 4 {
         let response = stream.next().await?;
         seen[usize::try_from(response.watch_id)?].extend(format_events(&response));
     }
+
     let (put, delete) = (
         format!("PUT k=1@{first}"),
         format!("DELETE k@{}", first + 1),
@@ -469,6 +484,7 @@ async fn progress_notify_is_sent_when_idle(s: &Session<'_>) -> Result<()> {
         })
         .await?
         .watch_id;
+
     stream.create(on("k")).await?;
     let now = s.puts(&[("other", "")]).await?;
     for _ in 0..50 {
@@ -489,6 +505,7 @@ async fn large_responses_are_fragmented(s: &Session<'_>) -> Result<()> {
     for n in 0..4 {
         s.client.put(format!("k{n}"), vec![b'v'; 1_000_000]).await?;
     }
+
     let request = WatchCreateRequest {
         fragment: true,
         ..from(before + 1, over("k", "l"))
@@ -502,6 +519,7 @@ async fn large_responses_are_fragmented(s: &Session<'_>) -> Result<()> {
             break (stream, Some(first));
         }
     };
+
     let (mut revisions, mut fragments) = (Vec::new(), 0);
     while revisions.len() < 4 {
         let response = match first.take() {
@@ -510,6 +528,7 @@ async fn large_responses_are_fragmented(s: &Session<'_>) -> Result<()> {
         };
         fragments += usize::from(response.fragment);
         ensure!(response.events.len() <= 2, "a fragment exceeds 2 MiB");
+
         revisions.extend(
             response
                 .events
@@ -521,6 +540,7 @@ async fn large_responses_are_fragmented(s: &Session<'_>) -> Result<()> {
             "`fragment` must be set in all responses but the last"
         );
     }
+
     ensure!(
         fragments >= 1 && revisions == [1, 2, 3, 4].map(|n| before + n),
         "{revisions:?}"
@@ -550,13 +570,16 @@ async fn half_closed_stream_still_delivers(s: &Session<'_>) -> Result<()> {
 
 async fn slow_watcher_loses_nothing(s: &Session<'_>) -> Result<()> {
     const WRITES: usize = 600;
+
     let mut slow = WatchStream::open(&s.client);
     slow.create(on("k")).await?;
     let before = s.client.revision().await?;
+
     // More than all buffers can hold, so that the watcher falls behind.
     for _ in 0..WRITES {
         s.client.put("k", vec![b'v'; 20_000]).await?;
     }
+
     let mut next = before + 1;
     while next <= before + i64::try_from(WRITES)? {
         for event in slow.next().await?.events {
@@ -575,6 +598,7 @@ async fn every_member_delivers_events(s: &Session<'_>) -> Result<()> {
         stream.create(on("k")).await?;
         streams.push(stream);
     }
+
     let revision = s.puts(&[("k", "1"), ("k", "2")]).await?;
     for stream in &mut streams {
         ensure!(

@@ -49,10 +49,12 @@ pub(crate) async fn compare(
     println!(
         "comparing the authentication of {subject} with {reference}, using {credentials:?}: {ops} operations, seed {seed}"
     );
+
     let mut expected = Session::start(reference, credentials, seed).await?;
     let mut actual = Session::start(subject, credentials, seed).await?;
     expected.enable().await?;
     actual.enable().await?;
+
     let mut history = Vec::new();
     for _ in 0..ops {
         let (expected, actual) = tokio::join!(expected.step(), actual.step());
@@ -64,6 +66,7 @@ pub(crate) async fn compare(
         );
         history.push(expected);
     }
+
     let refusals = history
         .iter()
         .filter(|line| line.ends_with("permission denied"));
@@ -120,6 +123,7 @@ impl Session {
         if credentials == Credentials::Certificates {
             setup.security = Some(Security::new(&[])?.into());
         }
+
         let cluster = Cluster::start(setup).await?;
         let client = |user| match &cluster.setup.security {
             Some(security) => security.client_named(user, &cluster.endpoints()),
@@ -185,6 +189,7 @@ impl Session {
             2..5 => self.pick(&[0, 0, 0, user]),
             _ => user,
         };
+
         self.token_owner = match self.cluster.setup.security {
             Some(_) => self
                 .random
@@ -245,6 +250,7 @@ impl Session {
         let (key, range_end) = self.pick_range();
         let delete = pb::DeleteRangeRequest { prev_kv, ..message::delete(key, range_end) };
         let range = message::range(key, range_end);
+
         let compare = message::exists(self.pick(&KEYS), true);
         let nested = |operation| message::txn(vec![], vec![], vec![operation]).op();
         match self.random.random_range(0..14) {

@@ -191,6 +191,7 @@ impl Generator {
         if self.percent(20) {
             return range;
         }
+
         RangeRequest {
             sort_order: 0,
             sort_target: 0,
@@ -282,6 +283,7 @@ impl Generator {
             3 => TargetUnion::Value(self.value()),
             _ => TargetUnion::Lease(if self.percent(50) { 0 } else { self.lease() }),
         };
+
         Compare {
             result: if self.percent(1) {
                 9

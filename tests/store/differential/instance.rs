@@ -154,6 +154,7 @@ impl Instance {
             .range_stream(request.clone())
             .await?
             .into_inner();
+
         let mut whole = RangeResponse::default();
         while let Some(part) = stream.message().await? {
             let part = part.range_response.unwrap_or_default();
@@ -216,6 +217,7 @@ impl Stream {
         if revisions[0] <= before || !revisions.is_sorted() {
             bail!("watch {id}: {revisions:?} after {before}");
         }
+
         let last = revisions[revisions.len() - 1];
         let last = if response.fragment { last - 1 } else { last };
         self.last_revision.insert(id, last);

@@ -47,10 +47,12 @@ fn main() -> Result<ExitCode> {
         run_comparison(&settings)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let mut suite = Suite::from_args();
     suite.add("differential".to_owned(), || {
         run_comparison(&Settings::default())
     });
+
     for (name, credentials) in [
         ("authentication", Credentials::Tokens),
         ("client_certificates", Credentials::Certificates),
@@ -84,6 +86,7 @@ async fn compare(settings: &Settings) -> Result<()> {
         return auth::compare(reference, subject, credentials, seed, ops).await;
     }
     println!("comparing {subject} with {reference}: {ops} operations, seed {seed}");
+
     let operations = generate::operations(seed, ops);
     let kept = settings.only.clone().unwrap_or_else(|| (0..ops).collect());
     let steps: Vec<_> = kept
@@ -94,10 +97,12 @@ async fn compare(settings: &Settings) -> Result<()> {
         println!("no difference");
         return Ok(());
     };
+
     println!(
         "difference at operation {}:\n{}\nremoving unnecessary operations",
         difference.index, difference.text
     );
+
     let (kept, difference) =
         shrink::shrink(reference, subject, &operations, kept, difference).await?;
     print(settings, &kept, &difference);
@@ -143,6 +148,7 @@ fn without_defaults(step: &str) -> String {
         ", watch_id: 0",
         ", fragment: false",
     ];
+
     DEFAULTS
         .iter()
         .fold(step.to_owned(), |step, default| step.replace(default, ""))
@@ -171,10 +177,12 @@ impl Settings {
             "--only",
             "--subject",
         ];
+
         let args: Vec<_> = args.collect();
         if !args.iter().any(|arg| OPTIONS.contains(&arg.as_str())) {
             return Ok(None);
         }
+
         let mut settings = Self::default();
         let mut args = args.into_iter();
         while let Some(arg) = args.next() {

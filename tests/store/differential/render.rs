@@ -67,6 +67,7 @@ pub(crate) fn range(request: &RangeRequest, response: &RangeResponse) -> String 
         };
         kvs = kvs.iter().map(without_lease).collect();
     }
+
     let mut cut = 0;
     if request.sort_target != 0 {
         group_ties(request, &mut kvs);
@@ -80,6 +81,7 @@ pub(crate) fn range(request: &RangeRequest, response: &RangeResponse) -> String 
             kvs.truncate(kvs.len() - cut);
         }
     }
+
     format!(
         "{kvs:?} and {cut} of ties, more {}, count {}",
         response.more, response.count
@@ -121,6 +123,7 @@ pub(crate) fn txn(request: &TxnRequest, response: &TxnResponse) -> String {
     } else {
         &request.failure
     };
+
     let mut text = format!("txn {} [", response.succeeded);
     for (index, answer) in response.responses.iter().enumerate() {
         let rendered = match &answer.response {

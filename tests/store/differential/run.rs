@@ -48,6 +48,7 @@ pub(crate) async fn run(
         uncertain_hashes: BTreeSet::new(),
         zero_hash_recorded: false,
     };
+
     let mut steps = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
         let operation = operation.at(run.revisions);
@@ -171,6 +172,7 @@ impl Run {
             &mut self.reference.streams[stream],
             &mut self.subject.streams[stream],
         );
+
         let created = tokio::try_join!(
             reference.create(request.clone()),
             subject.create(request.clone())
@@ -181,6 +183,7 @@ impl Run {
             watch_answer(&subject),
             String::clone,
         )?;
+
         if reference.canceled {
             return Ok(());
         }
@@ -189,9 +192,11 @@ impl Run {
                 .check_canceled_by_compaction(stream, reference.watch_id)
                 .await;
         }
+
         self.watches
             .add(stream, reference.watch_id, request.clone(), now);
         self.compare_watches().await?;
+
         // Until the watch has read the past events, a compaction would cancel it, even if none of
         // them match.
         if start != 0 && start <= now {
@@ -255,6 +260,7 @@ impl Run {
         if !self.watches.answers_progress(stream, now) {
             return Ok(());
         }
+
         let (reference, subject) = (
             &mut self.reference.streams[stream],
             &mut self.subject.streams[stream],
@@ -291,6 +297,7 @@ impl Run {
             }
             self.watches.mark_received(&watch);
         }
+
         self.watches.forget_below(self.revisions.compacted);
         Ok(())
     }

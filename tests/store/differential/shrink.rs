@@ -24,12 +24,14 @@ pub(crate) async fn shrink(
 ) -> Result<(Vec<usize>, Difference)> {
     let end = Instant::now() + SHRINK_TIMEOUT;
     kept.truncate(difference.index + 1);
+
     let mut chunk = kept.len() / 2;
     while chunk > 0 && Instant::now() < end {
         let mut start = 0;
         while start < kept.len() && Instant::now() < end {
             let mut fewer = kept.clone();
             fewer.drain(start..(start + chunk).min(kept.len()));
+
             let steps: Vec<_> = fewer
                 .iter()
                 .map(|index| operations[*index].clone())

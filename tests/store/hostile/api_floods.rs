@@ -33,10 +33,12 @@ async fn thousands_of_watch_streams_are_served(testbed: &Testbed) -> Result<()> 
             streams.push(WatchStream::open(&client));
         }
     }
+
     for stream in &mut streams {
         stream.create(watch_request()).await?;
     }
     testbed.client()?.put("seen", "by all").await?;
+
     for stream in &mut streams {
         loop {
             let response = stream.next().await?;
@@ -60,8 +62,10 @@ fn watch_request() -> pb::WatchCreateRequest {
 /// canceled, with a reason.
 async fn watches_beyond_the_stream_limit_are_refused(testbed: &Testbed) -> Result<()> {
     const CREATIONS: usize = 70_000;
+
     // 65,536 watches of about 2 KB each, including their index.
     testbed.limit_growth(256);
+
     let client = testbed.client()?;
     let requests = stream::iter(0..CREATIONS).map(|number| {
         let create = pb::WatchCreateRequest {
@@ -72,6 +76,7 @@ async fn watches_beyond_the_stream_limit_are_refused(testbed: &Testbed) -> Resul
             request_union: Some(RequestUnion::CreateRequest(create)),
         }
     });
+
     // Keeps the stream open after the last request.
     let requests = requests.chain(stream::pending());
     let mut responses = client.watch().watch(requests).await?.into_inner();
@@ -86,6 +91,7 @@ async fn watches_beyond_the_stream_limit_are_refused(testbed: &Testbed) -> Resul
         }
         anyhow::Ok((created, refused))
     });
+
     let (created, refused) = answered.await.context("the flood takes too long")??;
     ensure!(created == WATCHES_MAX, "{created} created");
     ensure!(
@@ -104,6 +110,7 @@ async fn unread_progress_responses_are_bounded(testbed: &Testbed) -> Result<()> 
     let create = pb::WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(watch_request())),
     };
+
     let progress = pb::WatchRequest {
         request_union: Some(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})),
     };
@@ -113,6 +120,7 @@ async fn unread_progress_responses_are_bounded(testbed: &Testbed) -> Result<()> 
         .watch()
         .watch(requests.chain(stream::pending()))
         .await?;
+
     tokio::time::sleep(Duration::from_secs(3)).await;
     drop(responses);
     Ok(())
@@ -157,6 +165,7 @@ async fn each_of<F: Future<Output = Result<()>>>(
 /// A keep-alive stream with unknown lease ids only. Each is answered with TTL 0.
 async fn renewals_of_unknown_leases_return_ttl_zero(testbed: &Testbed) -> Result<()> {
     const RENEWALS: usize = 50_000;
+
     let client = testbed.client()?;
     let ids = (0..RENEWALS).map(|id| pb::LeaseKeepAliveRequest { id: id as i64 });
     let renewed = timeout(FLOOD_TIMEOUT, async {
@@ -169,6 +178,7 @@ async fn renewals_of_unknown_leases_return_ttl_zero(testbed: &Testbed) -> Result
         }
         Ok(count)
     });
+
     let count = renewed.await.context("the flood takes too long")??;
     ensure!(count == RENEWALS, "{count} answers");
     Ok(())

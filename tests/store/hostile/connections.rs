@@ -56,10 +56,12 @@ async fn connections_above_the_limit_wait(_: &Testbed) -> Result<()> {
     const DESCRIPTORS: u64 = 400;
     /// More than the member accepts, and few enough for the queue of the operating system.
     const CONNECTIONS: usize = 300;
+
     let limited = start_with_descriptors(DESCRIPTORS).await?;
     let url = format!("http://{}", limited.address);
     let connected = framework::Client::new(&url)?;
     connected.put("before", "flood").await?;
+
     let mut held = Vec::new();
     for _ in 0..CONNECTIONS {
         let mut raw = RawConnection::connect(&limited.address).await?;
@@ -68,12 +70,14 @@ async fn connections_above_the_limit_wait(_: &Testbed) -> Result<()> {
             .await?;
         held.push(raw);
     }
+
     // The operating system completes connections before the member accepts them.
     wait_until("the limit is logged", CLOSE_TIMEOUT, async || {
         let log = limited.member.log();
         log.contains("connection limit reached").then_some(())
     })
     .await?;
+
     for round in 0..20 {
         connected.put("others", round.to_string()).await?;
     }
@@ -81,6 +85,7 @@ async fn connections_above_the_limit_wait(_: &Testbed) -> Result<()> {
         !limited.member.log().contains("failed to accept"),
         "the member ran out of file descriptors"
     );
+
     drop(held);
     framework::Client::new(&url)?.put("after", "flood").await?;
     Ok(())
@@ -119,6 +124,7 @@ async fn other_protocols_are_disconnected(testbed: &Testbed) -> Result<()> {
         b"\x16\x03\x01",
         b"*1\r\n$4\r\nPING\r\n",
     ];
+
     for greeting in greetings {
         let mut stream = TcpStream::connect(testbed.address()).await?;
         stream.write_all(greeting).await?;
@@ -146,6 +152,7 @@ async fn grpc_and_http_share_the_port(testbed: &Testbed) -> Result<()> {
             framework::http_request(&testbed.address(), "POST", path, "\0\0\0\0\0").await?;
         ensure!(answer.status == 404, "{answer:?}");
     }
+
     // An HTTP/1 request where HTTP/2 frames are expected, and HTTP/2 frames after an HTTP/1
     // request.
     let mut raw = RawConnection::open(&testbed.address(), &[]).await?;
@@ -155,6 +162,7 @@ async fn grpc_and_http_share_the_port(testbed: &Testbed) -> Result<()> {
         raw.end().await?,
         Closure::GoAway(..) | Closure::Closed
     ));
+
     let mut stream = TcpStream::connect(testbed.address()).await?;
     let mixed = [
         b"GET /health HTTP/1.1\r\nhost: member\r\n\r\n",
@@ -163,6 +171,7 @@ async fn grpc_and_http_share_the_port(testbed: &Testbed) -> Result<()> {
     ]
     .concat();
     stream.write_all(&mixed).await?;
+
     let mut received = Vec::new();
     let ended = timeout(CLOSE_TIMEOUT, stream.read_to_end(&mut received)).await;
     let _reset = ended.context("the connection was left open")?;
@@ -175,12 +184,15 @@ async fn grpc_and_http_share_the_port(testbed: &Testbed) -> Result<()> {
 /// has buffered.
 async fn unfinished_requests_are_bounded(testbed: &Testbed) -> Result<()> {
     const CONNECTIONS: usize = 4;
+
     // The unfinished requests that a member buffers, and the allocator's overhead for them.
     testbed.limit_growth(420);
+
     let mut floods = Vec::new();
     for _ in 0..CONNECTIONS {
         floods.push(tokio::spawn(send_unfinished_puts(testbed.address())));
     }
+
     wait_until("refusals are counted", CLOSE_TIMEOUT, async || {
         let metrics = framework::http_get(&testbed.address(), "/metrics")
             .await
@@ -194,6 +206,7 @@ async fn unfinished_requests_are_bounded(testbed: &Testbed) -> Result<()> {
         (!line.ends_with(" 0")).then_some(())
     })
     .await?;
+
     for flood in floods {
         flood.abort();
     }
@@ -205,6 +218,7 @@ async fn send_unfinished_puts(address: String) -> Result<()> {
     const PIECE: usize = 16 << 10;
     const PIECES: usize = 80;
     const PUTS: usize = 900;
+
     let claimed = u32::try_from(PIECE * PIECES + 1)?.to_be_bytes();
     let head = [&[0][..], &claimed].concat();
     let stream = TcpStream::connect(address).await?;
@@ -218,6 +232,7 @@ async fn send_unfinished_puts(address: String) -> Result<()> {
         let mut sender = sender.clone();
         async move { anyhow::Ok(sender.send_request(request?).await?) }
     });
+
     let puts: Vec<_> = puts.collect();
     let (_ended, _answers) = tokio::join!(connection, futures_util::future::join_all(puts));
     Ok(())
@@ -228,6 +243,7 @@ async fn send_unfinished_puts(address: String) -> Result<()> {
 async fn slow_request_is_served_and_stalled_request_is_dropped(testbed: &Testbed) -> Result<()> {
     use catena_api::etcd::etcdserverpb as pb;
     use prost::Message;
+
     let mut raw = RawConnection::open(&testbed.address(), &[]).await?;
     let request = pb::RangeRequest {
         key: "slowly".into(),
@@ -235,15 +251,19 @@ async fn slow_request_is_served_and_stalled_request_is_dropped(testbed: &Testbed
     };
     let mut bytes = call(1, "/etcdserverpb.KV/Range");
     bytes.extend(crate::raw::http2::message(1, &request.encode_to_vec()));
+
     for byte in bytes {
         raw.write(&[byte]).await?;
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+
     let answer = raw.until(DATA).await?;
     ensure!(answer.stream == 1);
+
     // Starts a request that is never completed.
     raw.write(&call(3, "/etcdserverpb.KV/Range")).await?;
     raw.write(&frame(DATA, 0, 3, &[0, 0, 0, 0, 90, 1])).await?;
+
     loop {
         let next = timeout(CLOSE_TIMEOUT, raw.next_slow()).await?;
         let frame = next?.context("the connection is closed")?;
@@ -262,6 +282,7 @@ async fn abandoned_connections_release_their_streams(testbed: &Testbed) -> Resul
                 .await?;
         }
     }
+
     wait_until("the streams have ended", CLOSE_TIMEOUT, async || {
         let metrics = framework::http_get(&testbed.address(), "/metrics")
             .await

@@ -191,22 +191,27 @@ async fn write_metadata(raw: &mut RawConnection, stream: u32, bytes: usize) -> R
 async fn flow_control_window_is_respected(testbed: &Testbed) -> Result<()> {
     /// SETTINGS_INITIAL_WINDOW_SIZE.
     const INITIAL_WINDOW: u16 = 4;
+
     let mut raw = RawConnection::open(&testbed.address(), &[(INITIAL_WINDOW, 0)]).await?;
     raw.write(&call(1, RANGE)).await?;
     raw.write(&message(1, &range_of("k"))).await?;
     raw.until(HEADERS).await?;
+
     for _ in 0..3 {
         raw.write(&frame(WINDOW_UPDATE, 0, 1, &1_u32.to_be_bytes()))
             .await?;
         let data = raw.until(DATA).await?;
         ensure!(data.payload.len() == 1, "{data:?}");
     }
+
     let most = ((1_u32 << 31) - 1).to_be_bytes();
     // In one write: the member may close the connection before a second one.
     raw.write(&frame(WINDOW_UPDATE, 0, 0, &most).repeat(2))
         .await?;
+
     /// The error code FLOW_CONTROL_ERROR.
     const FLOW_CONTROL: u32 = 3;
+
     check_goaway(Some(raw.end().await?), FLOW_CONTROL)
 }
 

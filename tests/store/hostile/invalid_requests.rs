@@ -105,6 +105,7 @@ async fn ranges(client: &Client) -> Vec<String> {
             },
         ),
     ];
+
     for (name, request) in requests {
         let count = |answer: pb::RangeResponse| format!("{} of {}", answer.kvs.len(), answer.count);
         lines.push(line(name, client.range(request).await, count));
@@ -122,11 +123,13 @@ async fn writes(client: &Client) -> Vec<String> {
         ignore_value: true,
         ..put("there", "v")
     };
+
     let lease = pb::PutRequest {
         ignore_lease: true,
         lease: 5,
         ..put("there", "v")
     };
+
     let missing = pb::PutRequest {
         ignore_value: true,
         ..put("missing", "")
@@ -135,6 +138,7 @@ async fn writes(client: &Client) -> Vec<String> {
         ignore_lease: true,
         ..put("missing", "v")
     };
+
     let puts = [
         ("put of an empty key", put("", "v")),
         ("put with an unknown lease", unknown_lease),
@@ -143,11 +147,13 @@ async fn writes(client: &Client) -> Vec<String> {
         ("put that keeps the value of a missing key", missing),
         ("put that keeps the lease of a missing key", missing_lease),
     ];
+
     for (name, request) in puts {
         lines.push(line(name, client.put_with(request).await, |_| {
             "ok".to_owned()
         }));
     }
+
     for (name, request) in [
         ("delete of an empty key", delete("", "")),
         ("delete of nothing", delete("z", "a")),
@@ -155,6 +161,7 @@ async fn writes(client: &Client) -> Vec<String> {
         let deleted = |answer: pb::DeleteRangeResponse| answer.deleted.to_string();
         lines.push(line(name, client.delete_with(request).await, deleted));
     }
+
     for revision in [-1, 0, 1, 1 << 40] {
         let answer = client.compact(revision).await;
         lines.push(line(&format!("compact {revision}"), answer, |_| {
@@ -181,6 +188,7 @@ async fn transactions(client: &Client) -> Vec<String> {
         revision: 1 << 40,
         ..get("there")
     };
+
     let nested = |ops: usize| {
         let mut inner = txn(vec![], vec![put("n", "v").op()], vec![]);
         for level in 1..ops {
@@ -192,6 +200,7 @@ async fn transactions(client: &Client) -> Vec<String> {
         }
         inner
     };
+
     let requests = [
         ("no operation", txn(vec![], vec![], vec![])),
         (
@@ -230,11 +239,13 @@ async fn transactions(client: &Client) -> Vec<String> {
             txn(vec![], vec![put("", "v").op()], vec![]),
         ),
     ];
+
     let mut lines = Vec::new();
     for (name, request) in requests {
         let describe = |answer: pb::TxnResponse| format!("succeeded {}", answer.succeeded);
         lines.push(line(name, client.txn(request).await, describe));
     }
+
     let describe = |answer: pb::RangeResponse| format!("{} keys", answer.kvs.len());
     lines.push(line(
         "the put before a future read",
@@ -257,15 +268,18 @@ async fn leases(client: &Client) -> Vec<String> {
         let describe = |answer: pb::LeaseGrantResponse| format!("{} {}", answer.id, answer.ttl);
         lines.push(line(name, client.grant(ttl, id).await, describe));
     }
+
     lines.push(line(
         "revocation of an unknown lease",
         client.revoke(99).await,
         |_| "ok".to_owned(),
     ));
+
     let renewal = client.keep_alive(99).await;
     lines.push(line("renewal of an unknown lease", renewal, |answer| {
         answer.map_or("end".to_owned(), |answer| answer.ttl.to_string())
     }));
+
     let time_to_live = client.time_to_live(99).await;
     lines.push(line(
         "time to live of an unknown lease",
@@ -281,6 +295,7 @@ async fn watches(client: &Client) -> Result<Vec<String>> {
         range_end: end.to_owned().into(),
         ..Default::default()
     };
+
     let requests = [
         ("watch of no key", create("", "")),
         ("watch of an empty range", create("z", "a")),
@@ -313,6 +328,7 @@ async fn watches(client: &Client) -> Result<Vec<String>> {
             },
         ),
     ];
+
     let mut stream = WatchStream::open(client);
     let mut lines = Vec::new();
     for (name, request) in requests {
@@ -322,6 +338,7 @@ async fn watches(client: &Client) -> Result<Vec<String>> {
             answer.watch_id, answer.canceled, answer.cancel_reason, answer.compact_revision
         ));
     }
+
     // Neither request gets a response, so the next response belongs to the creation after them.
     stream.cancel(12345).await?;
     stream
@@ -332,6 +349,7 @@ async fn watches(client: &Client) -> Result<Vec<String>> {
     stream
         .send(RequestUnion::CreateRequest(create("b", "")))
         .await?;
+
     let answer = stream.next().await?;
     lines.push(format!(
         "after silence: id {} {}",

@@ -37,6 +37,7 @@ fn main() -> ExitCode {
     // Each case runs members, a bystander and an attack. More than two at a time only slow each
     // other down.
     let mut suite = Suite::with_threads(2);
+
     // The slowest cases come first, so that the others run at the same time.
     let modules = [
         slow_readers::CASES,
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
         http2_frames::CASES,
         api_floods::CASES,
     ];
+
     for case in modules.into_iter().flatten() {
         suite.add(case.name().to_owned(), move || testbed::run(case));
     }

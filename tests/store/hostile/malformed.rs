@@ -110,6 +110,7 @@ async fn contradictory_grpc_prefixes_are_refused(testbed: &Testbed) -> Result<()
     let request = range("a", "b").encode_to_vec();
     let mut claims_more = envelope(&request);
     claims_more[1..5].copy_from_slice(&u32::MAX.to_be_bytes());
+
     let cut_short = envelope(&request)[..6].to_vec();
     let odd_flag = [&[9][..], &envelope(&request)[1..]].concat();
     let twice = [envelope(&request), envelope(&request)].concat();
@@ -120,6 +121,7 @@ async fn contradictory_grpc_prefixes_are_refused(testbed: &Testbed) -> Result<()
         ("nothing at all", Vec::new(), Code::Internal),
         ("two requests", twice, Code::Internal),
     ];
+
     for (name, body, code) in bodies {
         let answer = caller.call(RANGE, &[], body).await?;
         let status = answer.status.with_context(|| name.to_owned())?;
@@ -136,6 +138,7 @@ async fn invalid_compression_is_refused(testbed: &Testbed) -> Result<()> {
     let mut caller = Caller::new(&testbed.address()).await?;
     let mut body = envelope(&vec![0; 1 << 20]);
     body[0] = 1;
+
     for (encoding, code) in [
         ("gzip", Code::Internal),
         ("zstd", Code::Unimplemented),
@@ -146,6 +149,7 @@ async fn invalid_compression_is_refused(testbed: &Testbed) -> Result<()> {
         let status = answer.status.context("a status")?;
         ensure!(status.code() == code, "{encoding}: {status:?}");
     }
+
     // The compressed flag is set, but no encoding is given.
     let answer = caller.call(PUT, &[], body).await?;
     let status = answer.status.context("a status")?;
@@ -165,11 +169,13 @@ async fn invalid_metadata_becomes_no_metric_label(testbed: &Testbed) -> Result<(
         (status.code(), status.message()) == (error.code, error.text),
         "{status:?}"
     );
+
     for number in 0..2000 {
         let version = format!("made-up-{number}");
         let headers = [("client-api-version", version.as_bytes())];
         caller.call(PUT, &headers, body.clone()).await?;
     }
+
     let metrics = framework::http_get(&testbed.address(), "/metrics")
         .await?
         .body;
@@ -177,6 +183,7 @@ async fn invalid_metadata_becomes_no_metric_label(testbed: &Testbed) -> Result<(
         .matches("etcd_server_client_requests_total{")
         .count();
     ensure!(labels < 100, "clients created {labels} time series");
+
     for timeout in ["99999999999S", "-1S", "soon"] {
         let headers = [("grpc-timeout", timeout.as_bytes())];
         let answer = caller.call(PUT, &headers, body.clone()).await?;

@@ -88,12 +88,14 @@ pub(crate) const CASES: &[Case] = &[case!(goodput_does_not_collapse).members(3)]
 async fn goodput_does_not_collapse(testbed: &Testbed) -> Result<()> {
     // Requests and connections of the load: 16,000 of a few kilobytes each.
     testbed.limit_growth(256);
+
     let members = &testbed.cluster.members;
     let pids: Vec<u32> = members.iter().filter_map(|member| member.pid()).collect();
     let quota = CpuQuota::new(&pids, CPU_PERCENT)
         .map_err(|error| MissingProgram::new("a CPU quota for processes", error))?;
     let clients = clients(testbed)?;
     let capacity = capacity(&clients).await?;
+
     let before = testbed.client()?.status().await?;
     let lease = RenewedLease::start(testbed).await?;
     let rate = (OVERLOAD_FACTOR * capacity).min(RATE_MAX);
@@ -102,6 +104,7 @@ async fn goodput_does_not_collapse(testbed: &Testbed) -> Result<()> {
     let after = testbed.client()?.status().await?;
     let moves = after.raft_term - before.raft_term;
     println!("overload: offered {rate:.0} puts/s; {}", load.describe());
+
     // The store has grown meanwhile, which lowers its capacity.
     let capacity_after = self::capacity(&clients).await?;
     println!(
@@ -114,6 +117,7 @@ async fn goodput_does_not_collapse(testbed: &Testbed) -> Result<()> {
         quota.throttled()? > 0,
         "the members never used up their share of the processor"
     );
+
     // The speed of the machine may have changed meanwhile.
     load.check(capacity.min(capacity_after))?;
     renewals.check()?;
@@ -151,6 +155,7 @@ async fn capacity(clients: &[Client]) -> Result<f64> {
             })
         })
         .collect();
+
     sleep(MEASUREMENT).await;
     let (begin, from) = (Instant::now(), done.load(Ordering::Relaxed));
     sleep(MEASUREMENT).await;
@@ -201,6 +206,7 @@ impl Load {
             "goodput collapsed: {:.0} puts/s on average, with a capacity of {capacity:.0}",
             self.mean
         );
+
         let known = [
             errors::TOO_MANY_REQUESTS.text,
             errors::TIMEOUT.text,
@@ -209,9 +215,11 @@ impl Load {
             errors::NO_LEADER.text,
             NO_RESPONSE,
         ];
+
         for (code, text) in self.failed.keys() {
             ensure!(known.contains(&text.as_str()), "{code} {text}");
         }
+
         let refused = self
             .failed
             .keys()
@@ -237,9 +245,11 @@ async fn offer(clients: &[Client], rate: f64) -> Result<Load> {
         in_flight: AtomicU64::new(0),
         failed: Mutex::default(),
     });
+
     let mut load = Load::default();
     let mut ticks = interval(BURST_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
+
     let begin = Instant::now();
     let (mut window, mut window_good) = (begin, 0);
     while begin.elapsed() < OVERLOAD_DURATION {
@@ -255,6 +265,7 @@ async fn offer(clients: &[Client], rate: f64) -> Result<Load> {
             counts.in_flight.fetch_add(1, Ordering::Relaxed);
             tokio::spawn(put(client.clone(), load.offered % 1000, counts.clone()));
         }
+
         if window.elapsed() >= MEASUREMENT {
             let good = counts.good.load(Ordering::Relaxed);
             let rate = (good - window_good) as f64 / window.elapsed().as_secs_f64();
@@ -263,6 +274,7 @@ async fn offer(clients: &[Client], rate: f64) -> Result<Load> {
             (window, window_good) = (Instant::now(), good);
         }
     }
+
     load.mean = counts.good.load(Ordering::Relaxed) as f64 / begin.elapsed().as_secs_f64();
     load.failed = counts.failed.lock().clone();
     Ok(load)
@@ -332,6 +344,7 @@ async fn renew(client: Client, id: i64, stopped: Arc<AtomicBool>) -> Result<Rene
         slowest: Duration::ZERO,
         longest_gap: Duration::ZERO,
     };
+
     let mut last = Instant::now();
     while !stopped.load(Ordering::Relaxed) {
         let begin = Instant::now();

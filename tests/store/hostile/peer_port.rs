@@ -68,6 +68,7 @@ async fn handshake(testbed: &Testbed) -> Result<HelloRequest> {
     } else {
         status.leader
     };
+
     Ok(HelloRequest {
         protocol_version: 1,
         cluster_id: header.cluster_id,
@@ -116,6 +117,7 @@ async fn foreign_handshakes_are_refused_with_the_reason(testbed: &Testbed) -> Re
         ),
         (hello, "member remove"),
     ];
+
     let mut handshake_client = DoorClient::connect(testbed.member().peer_url()).await?;
     for (hello, text) in cases {
         let status = handshake_client.hello(hello).await.err();
@@ -123,6 +125,7 @@ async fn foreign_handshakes_are_refused_with_the_reason(testbed: &Testbed) -> Re
         ensure!(status.code() == Code::FailedPrecondition, "{status:?}");
         ensure!(status.message().contains(text), "{text}: {status:?}");
     }
+
     testbed.wait_for_log("cluster ID mismatch").await?;
     testbed.wait_for_log("was removed from the cluster").await
 }
@@ -154,6 +157,7 @@ async fn calls_without_a_session_are_refused(testbed: &Testbed) -> Result<()> {
         vec![0; 1 << 20],
         put("k", "v").encode_to_vec(),
     ];
+
     for body in bodies {
         for session in ["", "0123456789abcdef0123456789abcdef", "\u{ff}"] {
             let headers = [("catena-session", session.as_bytes())];
@@ -182,6 +186,7 @@ async fn claimed_lengths_and_endless_bodies_are_not_buffered(testbed: &Testbed) 
             "{path}: {status:?}"
         );
     }
+
     for path in [HELLO, CALL, "/catena.raft.v1.Peer/Stream"] {
         let mut raw = RawConnection::open(&testbed.peer_address(), &[]).await?;
         raw.write(&call(1, path)).await?;
@@ -236,6 +241,7 @@ async fn control_frame_flood_closes_the_connection(testbed: &Testbed) -> Result<
 async fn connection_flood_leaves_room_for_members(testbed: &Testbed) -> Result<()> {
     /// More than twice the limit for all members.
     const CONNECTIONS: usize = 150;
+
     let mut held = Vec::new();
     for _ in 0..CONNECTIONS {
         let mut raw = RawConnection::connect_from(FLOOD_SOURCE, &testbed.peer_address()).await?;
@@ -246,10 +252,12 @@ async fn connection_flood_leaves_room_for_members(testbed: &Testbed) -> Result<(
         held.push(raw);
     }
     testbed.wait_for_log("connection refused: too many").await?;
+
     let mut handshake_client = DoorClient::connect(testbed.member().peer_url()).await?;
     let request = with_level(DiscoverRequest {});
     let cluster = handshake_client.discover(request).await?.into_inner();
     ensure!(cluster.members.len() == 3, "{cluster:?}");
+
     let client = testbed.client()?;
     for round in 0..20 {
         client.put("others", round.to_string()).await?;

@@ -61,11 +61,13 @@ async fn unread_range_responses_are_bounded(testbed: &Testbed) -> Result<()> {
     testbed
         .limit_growth(2 * UNREAD_RESPONSES_MIB + 2 * CONCURRENT_RANGES * STORED_MIB + GROWTH_MIB);
     store(testbed).await?;
+
     let mut readers = Vec::new();
     for reader in 0..CLIENTS {
         let window = if reader % 2 == 0 { 0 } else { 1 };
         readers.push(request_unread(&testbed.address(), "/etcdserverpb.KV/Range", window).await?);
     }
+
     let refused = "grpc_server_handled_total{grpc_code=\"ResourceExhausted\",grpc_method=\"Range\"";
     wait_until(
         "refusals are counted",
@@ -82,6 +84,7 @@ async fn unread_range_responses_are_bounded(testbed: &Testbed) -> Result<()> {
         },
     )
     .await?;
+
     let client = testbed.client()?;
     wait_until(
         "well-behaved clients are served",
@@ -108,6 +111,7 @@ async fn unread_watch_events_are_bounded(testbed: &Testbed) -> Result<()> {
     // For each watcher an event of 0.5 MB with a previous value of the same size, and both again in
     // encoded form.
     testbed.limit_growth(GROWTH_MIB + 3 * CLIENTS as u64);
+
     let create = pb::WatchCreateRequest {
         key: "large/".into(),
         range_end: "large0".into(),
@@ -117,6 +121,7 @@ async fn unread_watch_events_are_bounded(testbed: &Testbed) -> Result<()> {
     let request = pb::WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(create)),
     };
+
     let mut readers = Vec::new();
     for _ in 0..CLIENTS {
         let mut raw = RawConnection::open(&testbed.address(), &[]).await?;
@@ -125,6 +130,7 @@ async fn unread_watch_events_are_bounded(testbed: &Testbed) -> Result<()> {
         raw.write(&frame(DATA, 0, 1, &message)).await?;
         readers.push(raw);
     }
+
     for _ in 0..4 {
         store(testbed).await?;
     }
@@ -152,6 +158,7 @@ async fn unread_range_streams_are_bounded(testbed: &Testbed) -> Result<()> {
 /// receives every event in order.
 async fn slow_watcher_receives_every_event(testbed: &Testbed) -> Result<()> {
     const EVENTS: usize = 400;
+
     let client = testbed.client()?;
     let mut slow = WatchStream::open(&client);
     slow.create(pb::WatchCreateRequest {
@@ -159,14 +166,17 @@ async fn slow_watcher_receives_every_event(testbed: &Testbed) -> Result<()> {
         ..Default::default()
     })
     .await?;
+
     let writer = testbed.client()?;
     for number in 0..EVENTS {
         writer
             .put("slow", format!("{number:05}").repeat(2000))
             .await?;
     }
+
     let events = slow.events(EVENTS).await?;
     ensure!(events.len() == EVENTS, "{} events", events.len());
+
     for (number, event) in events.iter().enumerate() {
         let expected = format!("PUT slow={number:05}");
         ensure!(event.starts_with(&expected), "not {expected}");

@@ -64,12 +64,14 @@ impl ApiServer {
         let (programs, dir) = (kubernetes()?, tempfile::tempdir()?);
         let pki = dir.path().display().to_string();
         create_certificates(&Tool::new(programs.join("kubeadm")), &pki)?;
+
         let initial_cluster = https(&cluster.initial_cluster());
         let metrics = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
         for (member, metrics) in cluster.members.iter_mut().zip(&metrics) {
             add_kubeadm_flags(member, &pki, &initial_cluster, metrics);
             member.start()?;
         }
+
         let port = free_port();
         let flags = api_server_flags(&pki, &https(&cluster.endpoints()), port)?;
         let process = Tool::new(programs.join("kube-apiserver")).spawn(&flags)?;
@@ -78,13 +80,16 @@ impl ApiServer {
             .default_flag("--noproxy", "*")
             .default_flag("--cacert", &format!("{pki}/ca.crt"))
             .default_flag("--oauth2-bearer", TOKEN);
+
         let url = format!("https://127.0.0.1:{port}/api/v1/namespaces/default/configmaps");
         let created = create_config_map(&curl, &url, "before").await;
         created.with_context(|| process.output())?;
+
         // A server that is still starting exits when one of its writes fails.
         let ready = format!("https://127.0.0.1:{port}/readyz");
         let is_ready = async || curl.run(&["--fail", &ready])?.ok();
         eventually("the server is ready", STEP_TIMEOUT, is_ready).await?;
+
         let watch = curl.spawn(&[format!("{url}?watch=true")])?;
         watch.wait_for_output(r#""name":"before""#).await?;
         Ok(Self {
@@ -118,6 +123,7 @@ async fn api_server_outlives_a_migration(cluster: &mut Cluster, api: &ApiServer)
         format!("--cert={pki}/etcd/healthcheck-client.crt"),
         format!("--key={pki}/etcd/healthcheck-client.key"),
     ];
+
     for (etcd, name) in [
         (None, "moved"),
         (Some(Release::V37.programs()?), "returned"),
@@ -172,6 +178,7 @@ certificatesDir: {pki}
 apiServer: {{certSANs: [127.0.0.1]}}
 "
     );
+
     let file = format!("{pki}/kubeadm.yaml");
     fs::write(&file, settings)?;
     let arguments = ["init", "phase", "certs", "all", "--config", &file];

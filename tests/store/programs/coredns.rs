@@ -28,6 +28,7 @@ pub(crate) async fn coredns_resolves_after_the_leader_is_lost(store: &mut Store)
     let port = port.context("a free port")?;
     let corefile = store.dir.path().join("Corefile");
     fs::write(&corefile, configuration(store, port))?;
+
     let coredns = install()?.spawn(&["-conf".as_ref(), corefile.as_os_str()])?;
     let steps = async {
         publish_and_resolve(store, port, Ipv4Addr::new(192, 0, 2, 1)).await?;

@@ -118,6 +118,7 @@ impl Node {
             etcd["cert"] = json!(credentials.certificate_file);
             etcd["key"] = json!(credentials.key_file);
         }
+
         json!({
             "scope": "shop",
             "name": name,
@@ -192,7 +193,9 @@ fn patroni() -> Result<Tool, MissingProgram> {
             format!("{POSTGRES_DIR} is missing"),
         ));
     }
+
     let packages = programs::python_packages(PACKAGES)?;
+
     // PostgreSQL refuses to run as root. In a user namespace, root has another id but keeps its
     // files.
     let python = match geteuid().is_root() {

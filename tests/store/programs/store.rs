@@ -56,6 +56,7 @@ impl Store {
             Some(credentials) => add_tls_flags(&mut cluster, credentials),
         };
         cluster.start_all().await?;
+
         let store = Self {
             cluster,
             urls,
@@ -81,6 +82,7 @@ impl Store {
         ] {
             etcdctl.run(&command.split(' ').collect::<Vec<_>>())?.ok()?;
         }
+
         ensure!(
             etcdctl
                 .run(&["get", "/"])?
@@ -127,6 +129,7 @@ impl Store {
             None
         })
         .await?;
+
         let mut members = self.cluster.members.iter_mut();
         members
             .find(|member| member.name == leader)
@@ -147,16 +150,19 @@ fn create_credentials(dir: &Path) -> Result<Credentials> {
     let (mut authority, authority_key) = (CertificateParams::default(), KeyPair::generate()?);
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+
     let authority_file = write("ca.pem", authority.self_signed(&authority_key)?.pem())?;
     let (mut leaf, key) = (
         CertificateParams::new(["127.0.0.1".to_owned()])?,
         KeyPair::generate()?,
     );
+
     // etcd's JSON gateway refuses a client certificate that has a common name.
     leaf.distinguished_name.remove(DnType::CommonName);
     leaf.distinguished_name
         .push(DnType::OrganizationName, "test");
     leaf.use_authority_key_identifier_extension = true;
+
     let certificate = leaf.signed_by(&key, &Issuer::new(authority, authority_key))?;
     Ok(Credentials {
         user: USER,
@@ -179,6 +185,7 @@ fn add_tls_flags(cluster: &mut Cluster, credentials: &Credentials) -> Vec<String
         member.add_flag(&format!("--listen-peer-urls={peer_url}"));
         member.add_flag(&format!("--initial-advertise-peer-urls={peer_url}"));
         member.add_flag(&format!("--initial-cluster={initial_cluster}"));
+
         for prefix in ["--", "--peer-"] {
             member.add_flag(&format!("{prefix}client-cert-auth"));
             member.add_flag(&format!(

@@ -42,9 +42,11 @@ impl Arguments {
             "--keep",
             "--report",
         ];
+
         if !words.iter().any(|word| FLAGS.contains(&word.as_str())) {
             return Ok(None);
         }
+
         let mut arguments = Self {
             runs: 1,
             target: Target::Catena,
@@ -55,6 +57,7 @@ impl Arguments {
             keep: None,
             report: None,
         };
+
         let mut words = words.iter();
         while let Some(word) = words.next() {
             if word == "--secure" {

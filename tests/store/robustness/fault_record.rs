@@ -53,6 +53,7 @@ impl Testbed {
                 .map(|(name, value)| ((*name).to_owned(), value.clone()))
                 .collect(),
         };
+
         self.recorder.fault(Fault {
             ns: self.endpoints.now_ns(),
             name: name.to_owned(),
@@ -77,6 +78,7 @@ impl Testbed {
             !empty,
             UnprovenFault(format!("{}: {kind} is {value}", fault.name))
         );
+
         let evidence = format!("{kind}: {value}");
         self.recorder.fault(Fault {
             ns: self.endpoints.now_ns(),
@@ -89,6 +91,7 @@ impl Testbed {
                 value,
             }),
         });
+
         self.proven_faults.push(ProvenFault {
             name: fault.name,
             evidence,

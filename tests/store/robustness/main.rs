@@ -66,6 +66,7 @@ fn main() -> ExitCode {
         Ok(None) => return run_ci(),
         Err(error) => Err(error),
     };
+
     match result.and_then(|passed| check_leaks().map(|()| passed)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
@@ -84,6 +85,7 @@ fn run_ci() -> ExitCode {
         let summary = summary.clone();
         suite.add(plan.name(), move || test(&plan, &summary));
     }
+
     let exit_code = suite.run();
     println!("\n{}", summary.lock());
     match check_leaks() {
@@ -125,10 +127,12 @@ fn run_selected(arguments: &Arguments) -> Result<bool> {
     if let Some(missing) = machine::missing() {
         bail!("{missing}");
     }
+
     let (summary, numbers) = (
         Mutex::new(Summary::default()),
         Mutex::new(0..arguments.runs),
     );
+
     let commit = framework::commit()?;
     let work = || {
         let mut all_passed = true;
@@ -141,12 +145,14 @@ fn run_selected(arguments: &Arguments) -> Result<bool> {
         }
         anyhow::Ok(all_passed)
     };
+
     let results = thread::scope(|scope| {
         let workers = [(); CONCURRENT_RUNS].map(|()| scope.spawn(work));
         workers.map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
     });
     let summary = summary.into_inner();
     println!("\n{summary}");
+
     let all_passed = results
         .into_iter()
         .try_fold(true, |all, it| it.map(|it| all && it))?;
@@ -166,6 +172,7 @@ fn print_result(plan: &Plan, report: &Report) -> bool {
         RunResult::Violation(why) => (format!("VIOLATION: {why}"), plan.loses_writes()),
         RunResult::Invalid(why) => (format!("INVALID: {why}"), false),
     };
+
     println!(
         "{} seed {}: {} operations in {:.0?}, {result}",
         plan.name(),
@@ -173,6 +180,7 @@ fn print_result(plan: &Plan, report: &Report) -> bool {
         report.operations,
         report.took
     );
+
     for fault in &report.faults {
         let evidence: String = fault.evidence.chars().take(EVIDENCE_SHOWN).collect();
         println!("  {}: {evidence}", fault.name);

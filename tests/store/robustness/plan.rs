@@ -96,6 +96,7 @@ pub(crate) fn selected(arguments: &Arguments, number: usize) -> anyhow::Result<P
             (members, draw(&mut random, members, is_catena))
         }
     };
+
     Ok(Plan {
         target: arguments.target,
         members,
@@ -116,6 +117,7 @@ fn draw(random: &mut StdRng, members: usize, is_catena: bool) -> Vec<Fault> {
         .choose(random)
         .expect("there are faults for one member");
     let mut faults = vec![first];
+
     let others: Vec<_> = fitting
         .iter()
         .filter(|fault| fault.name != first.name && fault.can_follow(&first))

@@ -113,6 +113,7 @@ impl Testbed {
             let signal = status.signal().map_or(-1, |signal| signal + 128);
             i64::from(status.code().unwrap_or(signal))
         });
+
         self.recorder.process(ProcessRecord {
             ns: self.endpoints.now_ns(),
             name: member.name.clone(),

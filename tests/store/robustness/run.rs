@@ -138,6 +138,7 @@ async fn run_interruptible(plan: &Plan, keep: Option<&Path>) -> Result<Report> {
 /// Waits for SIGINT or SIGTERM. After one has arrived, no further run starts.
 async fn interruption() -> Error {
     static CAME: AtomicBool = AtomicBool::new(false);
+
     let signals = (
         signal(SignalKind::interrupt()),
         signal(SignalKind::terminate()),
@@ -150,6 +151,7 @@ async fn interruption() -> Error {
             _ = terminate.recv() => {}
         }
     }
+
     CAME.store(true, Ordering::Release);
     anyhow!("interrupted")
 }
@@ -162,6 +164,7 @@ async fn execute(plan: &Plan, keep: Option<&Path>) -> Result<Report> {
     let ended = ended
         .context("the run exceeded its time limit")
         .and_then(|ended| ended);
+
     let end_ns = testbed
         .ended_ns
         .unwrap_or_else(|| testbed.endpoints.now_ns());
@@ -179,12 +182,14 @@ async fn inject_faults(plan: &Plan, testbed: &mut Testbed) -> Result<()> {
         .wait_for_operations(200)
         .await
         .context("before any fault")?;
+
     for fault in &plan.faults {
         let injected = (fault.inject)(testbed).await;
         injected.with_context(|| fault.name.to_owned())?;
         let continued = testbed.wait_for_operations(100).await;
         continued.with_context(|| format!("after {}", fault.name))?;
     }
+
     let enough = async || {
         let enough = begin.elapsed() >= LOAD_AT_LEAST && testbed.load.done() >= OPERATIONS_MIN;
         enough.then_some(())
@@ -192,12 +197,14 @@ async fn inject_faults(plan: &Plan, testbed: &mut Testbed) -> Result<()> {
     wait_until("enough operations", RUN_TIMEOUT, enough).await?;
     testbed.load.stop_clients().await?;
     let (revision, before) = wait_for_final_states(testbed).await?;
+
     // The history ends here. Leases that expire later are not part of it.
     testbed.ended_ns = Some(testbed.endpoints.now_ns());
     testbed.load.stop_watchers(revision).await?;
     for state in &before {
         testbed.recorder.final_state(state.clone());
     }
+
     check_restart(testbed, &before).await?;
     match &testbed.cluster.setup.security {
         Some(security) => users::check_access(&testbed.cluster, security).await,
@@ -253,6 +260,7 @@ async fn final_states(testbed: &Testbed) -> Result<Vec<FinalState>> {
         let endpoint = testbed.endpoint(index)?;
         let mut everything = message::range("\0", "\0");
         everything.serializable = true;
+
         let range = endpoint.client.range(everything).await?;
         let header = range.header.unwrap_or_default();
         let hash = endpoint.client.hash_kv(header.revision).await?;
@@ -275,6 +283,7 @@ async fn check_restart(testbed: &mut Testbed, before: &[FinalState]) -> Result<(
     for index in 0..testbed.size() {
         testbed.kill(index).await?;
     }
+
     let at = wait_for_equal_revisions(testbed)
         .await
         .context("after a restart of all")?;
@@ -284,6 +293,7 @@ async fn check_restart(testbed: &mut Testbed, before: &[FinalState]) -> Result<(
         .iter()
         .map(|kv| (kv.key.clone(), kv.lease))
         .collect();
+
     for last in final_states(testbed).await? {
         ensure!(
             last.revision >= had.revision,
@@ -298,6 +308,7 @@ async fn check_restart(testbed: &mut Testbed, before: &[FinalState]) -> Result<(
             last.endpoint,
             last.revision
         );
+
         let lost: Vec<_> = had
             .kvs
             .iter()
@@ -349,6 +360,7 @@ fn result(
     if !violations.is_empty() {
         return RunResult::Violation(violations.join("\n"));
     }
+
     match ended {
         Err(error) if error.is::<UnprovenFault>() => {
             return RunResult::Invalid(format!("{error:#}"));
@@ -358,6 +370,7 @@ fn result(
         Err(error) => return RunResult::Violation(format!("{error:#}")),
         Ok(()) => {}
     }
+
     if let Some(verdict) = verdicts.iter().find(|verdict| !verdict.passed()) {
         return RunResult::Invalid(verdict.to_string());
     }

@@ -39,6 +39,7 @@ impl fmt::Display for Summary {
         if self.runs.is_empty() {
             return Ok(());
         }
+
         writeln!(
             f,
             "A run with several kinds of fault counts in the row of each.\n"
@@ -48,6 +49,7 @@ impl fmt::Display for Summary {
             "| fault | runs | with 1 member | proven faults | operations | unknown | events | violations | invalid |"
         )?;
         writeln!(f, "|---|--:|--:|--:|--:|--:|--:|--:|--:|")?;
+
         let mut rows: BTreeMap<&str, Row> = BTreeMap::new();
         let mut total = Row::default();
         for (plan, report) in &self.runs {
@@ -58,10 +60,12 @@ impl fmt::Display for Summary {
             }
             total.add(plan, report);
         }
+
         for (name, row) in &rows {
             writeln!(f, "| {name} | {} |", row.cells())?;
         }
         writeln!(f, "| **all** | {} |", total.cells())?;
+
         self.write_times(
             f,
             "Time from the kill of a leader to the first successful write",

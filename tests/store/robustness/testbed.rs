@@ -96,6 +96,7 @@ impl Testbed {
                 disks.push(Disk::make(&work.path().join(format!("disk{index}"))).await?);
             }
         }
+
         let net = match isolation {
             Isolation::Hosts => Some(Network::up().await?),
             Isolation::None | Isolation::Disks => None,
@@ -103,6 +104,7 @@ impl Testbed {
         if let Some(net) = &net {
             net.enter()?;
         }
+
         let placements = (0..members).map(|index| Placement {
             host: net
                 .as_ref()
@@ -116,6 +118,7 @@ impl Testbed {
                 .map_or(Vec::new(), |net| net.launcher(&Network::host_of(index))),
             program: program.clone(),
         });
+
         let mut setup = Setup::new(target, members)
             .flags(&FLAGS)
             .flags(catchup(target))
@@ -125,6 +128,7 @@ impl Testbed {
             setup.security = Some(Security::new(&hosts.collect::<Vec<_>>())?.into());
             setup = setup.flags(users::FLAGS);
         }
+
         let cluster = Cluster::prepare(setup)?;
         let mut random = StdRng::seed_from_u64(seed);
         let endpoints = Endpoints::new();
@@ -145,6 +149,7 @@ impl Testbed {
             ids: BTreeMap::new(),
             work,
         };
+
         testbed.bootstrap(seed, isolation).await?;
         Ok(testbed)
     }
@@ -155,6 +160,7 @@ impl Testbed {
         if let Some(security) = &security {
             users::enable_authentication(&self.cluster, security).await?;
         }
+
         let mut members = Vec::new();
         for member in &self.cluster.members {
             let status = wait_until("the member answers", OPERATIONS_TIMEOUT, async || {
@@ -167,6 +173,7 @@ impl Testbed {
                 endpoint: member.endpoint(),
             });
         }
+
         let target = self.cluster.setup.target.to_string();
         self.recorder = Recorder::new(Meta {
             run: target.clone(),
@@ -181,17 +188,20 @@ impl Testbed {
             ]),
             ..Meta::default()
         });
+
         self.load = Load::new(
             &self.endpoints,
             &self.recorder,
             workload(self.random.random(), isolation),
         );
+
         for index in 0..self.cluster.members.len() {
             let endpoint = self.endpoints.add(&self.cluster.members[index])?;
             self.load.add_witness(&endpoint);
             self.record_process(index, ProcessEvent::Start, None);
             self.record_process(index, ProcessEvent::Ready, None);
         }
+
         self.load.start(&mut self.random, security.is_some());
         Ok(())
     }

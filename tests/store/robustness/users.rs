@@ -58,6 +58,7 @@ async fn configure(client: &Client) -> Result<(), Status> {
         let grant = pb::AuthUserGrantRoleRequest { user, role };
         auth.user_grant_role(grant).await?;
     }
+
     let all_keys = pb::AuthRoleGrantPermissionRequest {
         name: CLIENT.to_owned(),
         perm: Some(Permission {
@@ -94,6 +95,7 @@ pub(crate) async fn check_access(cluster: &Cluster, security: &Security) -> Resu
             ])
         })
         .await?;
+
         let denied = Code::PermissionDenied;
         ensure!(
             decisions == [denied, Code::InvalidArgument, Code::Ok, denied],

@@ -72,6 +72,7 @@ impl Event {
                 break;
             }
         }
+
         let kind = if parts.kind == 1 {
             EventType::Delete
         } else {

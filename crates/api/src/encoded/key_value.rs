@@ -51,6 +51,7 @@ impl KeyValueView {
         // Allocate exactly what is needed, since the buffer may be kept for a long time.
         let mut raw = BytesMut::with_capacity(bytes_len + numbers_len + number_len(self.lease));
         put_bytes(KEY, &self.key, &mut raw);
+
         for (tag, number) in numbers {
             put_number(tag, number, &mut raw);
         }
@@ -173,6 +174,7 @@ impl<'a> KeyValueHead<'a> {
             }
             return Some(());
         }
+
         let number = match tag {
             CREATE_REVISION => &mut self.create_revision,
             VERSION => &mut self.version,

@@ -51,16 +51,19 @@ impl Guard {
         if matches!(path, "/healthz" | "/readyz" | "/metrics") {
             return Ok(());
         }
+
         let identity = request.extensions().get::<PeerUri>();
         let Some(caller) = identity.and_then(|it| service_of(&it.0)) else {
             let message = "the caller has no certificate of the mesh: start it with --mesh-token";
             return Err(Error::of(&MESH_DENIED).with_message(message));
         };
+
         let conditions = self.conditions.load();
         let Some((enforced, dry_run)) = conditions.as_deref() else {
             let error = Error::of(&reasons::UNAVAILABLE).with_retry_after(Duration::from_secs(1));
             return Err(error.with_source("the rules of the mesh are not known yet"));
         };
+
         let call = Call {
             caller,
             method: request.method().as_str(),
@@ -74,6 +77,7 @@ impl Guard {
             self.denied.with_label_values(&[caller, "enforced"]).inc();
             return Err(Error::of(&MESH_DENIED).with_metadata("caller", caller));
         }
+
         let caller = Caller(caller.to_owned());
         request.extensions_mut().insert(caller);
         Ok(())

@@ -63,6 +63,7 @@ impl Membership {
             return Ok(None);
         }
         settings.tls.check()?;
+
         let plane = ControlPlane::new(kv.clone(), registry.clone(), &settings.namespace);
         let member = Member::start(settings.tls.mesh_token.as_ref(), plane);
         let member = member.map_err(|error| StartError::Setting(format!("{error:#}")))?;
@@ -103,6 +104,7 @@ impl App {
             (Role::Member, Some(membership)) if service.should_register => membership,
             (Role::Member | Role::Outside, _) => return Ok(None),
         };
+
         let (name, identity) = (&service.name, &membership.member.service);
         if identity.as_str() != name {
             return Err(StartError::Setting(format!(
@@ -114,6 +116,7 @@ impl App {
             let text = format!("{name} has its own certificate, so it cannot use --mesh-token");
             return Err(StartError::Setting(text));
         }
+
         let guard = Guard::new(membership.denied.clone());
         self.follow_rules(name.clone(), guard.clone());
         service.guard = Some(guard);
@@ -126,6 +129,7 @@ impl App {
         let store = StoreOptions::new(self.kv(), &settings.namespace, APPLICATION, "reader");
         let keys = settings.keyring.clone();
         health.set(RULES, Err("not read yet".to_owned()));
+
         let task = AbortOnDropHandle::new(spawn(async move {
             let mut rules = Followed::start(store, keys, Rules::read);
             // The problems are sent after each change of the value.

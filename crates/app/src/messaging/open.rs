@@ -66,11 +66,13 @@ impl App {
         let (service, settings) = (tables.owner(), self.messaging_settings()?);
         catena_data::check_name("name of a service", service)
             .map_err(|error| StartError::Setting(error.message().to_owned()))?;
+
         let unusable = |cause| {
             StartError::Setting(format!(
                 "cannot use the database of {service} ({flag}): {cause}"
             ))
         };
+
         let keys = DatabaseKeys::new(self.kv(), self.namespace(), service);
         let mut shard_guard = Box::pin(ShardGuard::open(urls, tables, keys.clone()))
             .await
@@ -79,6 +81,7 @@ impl App {
         Messaging::prepare(&shards)
             .await
             .map_err(|error| unusable(error.cause()))?;
+
         let connect = || async {
             let queue = catena_queue::connect(&settings.queue_url, &settings.options).await;
             let url = without_password(&settings.queue_url);
@@ -87,6 +90,7 @@ impl App {
             })?;
             self.adopt_queue(queue, system, true).await
         };
+
         let open = self.inner.queue.get_or_try_init(connect).await?;
         let (mut queue, database) = (open.queue.clone(), &shards.databases()[0]);
         let mut claimant = None;
@@ -94,12 +98,14 @@ impl App {
             let new = Claimant::new(database, &settings.queue_url, self.namespace(), system);
             claimant = Some(new.await.map_err(|error| unusable(error.to_string()))?);
         }
+
         let guard = self.guard(database, service, flag).await?;
         shard_guard.start(self.inner.settings.is_store_embedded, flag);
         if let Some(claimant) = claimant {
             let claimant = claimant.with_database(guard.token(), keys);
             queue = namespace::for_service(queue, claimant, open.admission.clone());
         }
+
         let messaging = Messaging::start(
             shards,
             queue,
@@ -107,6 +113,7 @@ impl App {
             open.metrics.clone(),
             self.tracer(traced_as),
         );
+
         let admissions = [guard.admission(), open.admission.clone()];
         let check = format!("{service}-database").leak();
         self.assign_check(check, service);
@@ -114,6 +121,7 @@ impl App {
             check,
             admissions[0].check().and(messaging.shards().readiness()),
         );
+
         let readiness = follow_readiness(self.health(), check, messaging.clone(), admissions);
         let (readiness, stopped) = (AbortOnDropHandle::new(spawn(readiness)), messaging.clone());
         open.stops.lock().push(Box::pin(async move {
@@ -159,6 +167,7 @@ impl App {
                 })
             }
         };
+
         let open = OpenQueue {
             queue: queue.clone(),
             is_shared,
@@ -166,6 +175,7 @@ impl App {
             admission: guard.admission(),
             stops: Arc::default(),
         };
+
         let stops = open.stops.clone();
         self.on_stop(async move {
             let stops = std::mem::take(&mut *stops.lock());
@@ -228,6 +238,7 @@ async fn follow_readiness(
                 .and(shards.clone())
                 .and(reachable.clone()),
         );
+
         tokio::select! {
             // The causes are not included, because anyone can read `/readyz`.
             error = messaging.next_database_error() => reachable = error.map_or(Ok(()), |error| Err(error.message().to_owned())),

@@ -199,6 +199,7 @@ impl MessagingSettings {
         if values.get(QUEUE_URL).is_none() {
             return Ok(());
         }
+
         let options = &mut self.options;
         self.queue_url = get(values, &URL);
         options.partitions = get(values, &PARTITIONS);
@@ -209,12 +210,14 @@ impl MessagingSettings {
         options.retry_pause = get(values, &RETRY_PAUSE);
         options.barrier_retention = get(values, &BARRIER_RETENTION);
         options.lease_time = get(values, &LEASE_TIME);
+
         if let Some(first) = values.get("database") {
             let urls = [first.text.as_str()]
                 .into_iter()
                 .chain(catena_text::list(values.text(shards_key().name)));
             self.databases = urls.map(str::to_owned).collect();
         }
+
         let only_for_sql = values
             .given("queue.retention")
             .or(values.given("queue.max-bytes"));

@@ -28,11 +28,13 @@ pub async fn command_author(
     if author.is_none() {
         return Ok(None);
     }
+
     let status = store.call(
         Retry::Always,
         AuthStatusRequest {},
         |channel, request| async move { AuthClient::new(channel).auth_status(request).await },
     );
+
     let has_authentication = match status.await {
         Ok(status) => status.enabled,
         Err(error) if error.is_transient() => {

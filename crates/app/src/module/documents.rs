@@ -76,8 +76,10 @@ impl<T: 'static> Documents<T> {
             if let Some(name) = START_SETTINGS.into_iter().find(is_set) {
                 return Err(reader.invalid(name, NOT_LIVE));
             }
+
             warn_about_misplaced_keys(module, reader);
             warn_about_shared_upstreams(reader, &root);
+
             let level = root.get(LOG_LEVEL.name).unwrap_or(&Value::Null);
             let level = parse(reader, LOG_LEVEL.name, &LOG_LEVEL, level)?;
             Ok(Self {
@@ -99,6 +101,7 @@ fn layers(module: &dyn Module, values: &Values) -> ConfigOptions {
         restart: vec![format!("{table}.{}", TTL.key.name)],
         ..ConfigOptions::default()
     };
+
     for setting in values.iter().filter(|setting| setting.key.is_live) {
         let text = setting.text.clone();
         match setting.name.split_once('.') {
@@ -127,6 +130,7 @@ fn read_table(
         let expected = "expected a table of settings: indent them below this key, or remove it";
         return Err(reader.invalid(table, expected));
     };
+
     let keys = keys(module);
     for (name, value) in entries {
         let path = format!("{table}.{name}");
@@ -221,10 +225,12 @@ pub fn config_center(
         .with_read_only_check(|kv, namespace| {
             Box::pin(super::global_store::why_read_only(kv, namespace))
         });
+
     for module in modules.iter().copied() {
         let mut values = Values::default();
         Settings::new(module.name()).declare_process(&mut values);
         declare(module, &mut values);
+
         let check_tables = move |reader: &Reader<'_>| module.check_tables(reader);
         if let Some((layers, parser)) = Documents::source(module, &values, check_tables) {
             let parser: Parser<()> = Arc::new(move |reader| {

@@ -86,6 +86,7 @@ fn read_only_reason(status: &Value) -> Option<String> {
     } else {
         return None;
     };
+
     Some(format!(
         "this is the store of {region}, and the mirror undoes changes in it: {advice}"
     ))

@@ -221,6 +221,7 @@ impl Context<'_> {
         app.assign_check(check, module.name());
         let gate = Gate::new(app.health(), check);
         service.gate = Some(gate.clone());
+
         // The settings with the documents, once the store has answered or has failed to.
         let (first, mut applied) = watch::channel(None::<ModuleSettings>);
         if module.is_entry_point() {
@@ -232,6 +233,7 @@ impl Context<'_> {
                 Some(settings.as_ref()?.get(&TTL))
             });
         }
+
         let log_levels = self.host.log_levels.clone();
         service.before_serving = Some(Box::new(move |running| {
             let options = ConfigOptions {
@@ -239,6 +241,7 @@ impl Context<'_> {
                 keys: app.inner.settings.keyring.clone(),
                 ..options
             };
+
             let follower = Follower {
                 module,
                 gate,
@@ -249,6 +252,7 @@ impl Context<'_> {
             let task = spawn(follower.run(options, parser, app.closing()));
             // Shutdown waits for the task, which deletes the listener's record in the store.
             app.on_stop(AbortOnDropHandle::new(task).map(drop));
+
             Box::pin(async move {
                 if module.is_entry_point() {
                     let _late = timeout(CONNECTIONS_WAIT, applied.wait_for(Option::is_some)).await;
@@ -270,6 +274,7 @@ impl Context<'_> {
         if self.module.is_entry_point() {
             return Ok(service.without_registration());
         }
+
         let layouts = parse::layouts(settings.text(LAYOUTS.name));
         Ok(service
             .map_access(|rules| rules.with_own_endpoint("/{*rest}"))
@@ -313,9 +318,11 @@ impl Follower {
         let Some(config) = closing.run_until_cancelled(Config::open(options)).await else {
             return Ok(());
         };
+
         let config = config?;
         let mut status = config.status();
         let mut watched = config.watch_with(parser)?;
+
         // The service accepts these settings, so they may be cached for the next start.
         config.confirm();
         let mut applied = None;
@@ -332,6 +339,7 @@ impl Follower {
                 (documents.apply)(&self.running);
                 applied = Some(documents.clone());
             }
+
             self.gate.set(problem);
             self.first.send_replace(Some(documents.settings.clone()));
             tokio::select! {

@@ -74,6 +74,7 @@ impl Offer {
             }
             Result::<()>::Ok(())
         };
+
         while let Err(error) = write().await {
             if error.code() == tonic::Code::PermissionDenied {
                 // The roles of earlier releases lack this key, and need none for the default.
@@ -102,6 +103,7 @@ impl Offer {
             }
             Some(unused)
         };
+
         timeout(READ_TIMEOUT, read)
             .await
             .ok()

@@ -52,6 +52,7 @@ impl Program {
         if io::stdin().is_terminal() {
             command.stdin(Stdio::null());
         }
+
         let child = command.spawn();
         let child =
             child.map_err(|error| io::Error::other(format!("cannot start {name:?}: {error}")))?;
@@ -64,6 +65,7 @@ impl Program {
                  running"
             );
         });
+
         Ok(Self {
             child,
             group,
@@ -97,6 +99,7 @@ impl Program {
             );
             self.kill();
         }
+
         if let Some(watchdog) = &mut self.watchdog {
             watchdog.kill().await?;
         }

@@ -52,6 +52,7 @@ pub(super) fn keys(module: &dyn Module) -> Vec<Key> {
         };
         keys.extend([ADVERTISE.key, ID.key.parse(instance_id), LAYOUTS, ttl]);
     }
+
     for key in &mut keys {
         let mut defaults = module.defaults().iter();
         if let Some((_, default)) = defaults.find(|(name, _)| *name == key.name) {

@@ -113,6 +113,7 @@ impl SharedKey {
             ],
             failure: Vec::new(),
         };
+
         self.kv
             .txn(create)
             .await

@@ -18,6 +18,7 @@ fn align(rows: &mut dyn Iterator<Item = &[String]>) -> String {
     let widths: Vec<usize> = (0..rows().next().map_or(0, <[_]>::len))
         .map(width)
         .collect();
+
     let mut text = String::new();
     for row in rows() {
         let cells = row.iter().zip(&widths);

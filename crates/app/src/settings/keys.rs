@@ -490,11 +490,13 @@ impl Settings {
                 (field.set)(&mut self, &setting.text);
             }
         }
+
         let file = values.given("config-keys");
         if file.is_some() || values.config_key.is_some() {
             let keys = parse::keyring(file.map(|file| &*file.text), values.config_key.as_deref());
             self.keyring = keys.map_err(StartError::Setting)?;
         }
+
         self.tls.check()?;
         #[cfg(feature = "queue")]
         if let Some(messaging) = &mut self.messaging {

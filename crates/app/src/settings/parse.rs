@@ -158,6 +158,7 @@ pub fn labels(text: &str) -> Result<BTreeMap<String, String>, String> {
         let is_valid = !name.is_empty() && !label.contains(char::is_control);
         is_valid.then_some((name, value))
     };
+
     let mut labels = BTreeMap::new();
     for text in catena_text::list(text) {
         let (name, value) =

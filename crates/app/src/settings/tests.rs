@@ -134,6 +134,7 @@ fn help_names_the_defaults_of_the_program() {
         .endpoints(["https://root:secret@db:2379", "https://db2:2379"])
         .ttl(Duration::from_secs(30))
         .language(Language::Chinese);
+
     let help = defaults.command().render_help().to_string();
     let endpoints = "https://db:2379,https://db2:2379";
     for default in [

@@ -84,6 +84,7 @@ impl Setting {
             "" => self.key.help.to_owned(),
             default => format!("{} [default: {default}]", self.key.help),
         };
+
         let old_names = OLD_NAMES.iter().filter(|(_, name)| *name == self.name);
         let argument = Arg::new(self.flag())
             .long(self.flag())
@@ -92,6 +93,7 @@ impl Setting {
             .value_name(self.key.value)
             .help(help)
             .help_heading(self.topic);
+
         match self.key.value {
             BOOLEAN => argument
                 .num_args(0..=1)
@@ -189,6 +191,7 @@ impl Values {
             let reason = error.message();
             format!("{path} is not valid TOML: line {line}, column {column}: {reason}")
         })?;
+
         let mut own = Table::new();
         for (name, value) in table {
             match value {
@@ -263,6 +266,7 @@ impl Values {
             let Ok(Some(texts)) = flags.try_get_many::<String>(&flag) else {
                 continue;
             };
+
             let mut texts: Vec<&str> = texts.map(String::as_str).collect();
             if !LISTS.contains(&setting.key.value) {
                 // Users can take these for lists, because similar settings are.

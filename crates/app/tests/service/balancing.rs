@@ -167,13 +167,16 @@ async fn canary_goes_from_0_to_100_percent_and_stops_without_a_failed_call() {
 async fn share_of_killed_canaries_goes_to_the_other_instances() {
     let fixture = Fixture::start();
     let _stable = fixture.shop("stable", |it| it).await;
+
     // The socket keeps its port, and refuses connections because it does not listen.
     let closed = tokio::net::TcpSocket::new_v4().unwrap();
     closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+
     // macOS would not answer at all for a socket that is only bound.
     let peer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let closed = closed.connect(peer.local_addr().unwrap()).await.unwrap();
     let address = closed.local_addr().unwrap();
+
     // More instances than a call has attempts.
     for id in 0..12 {
         let endpoints = [format!("http://{address}"), format!("grpc://{address}")];
@@ -187,6 +190,7 @@ async fn share_of_killed_canaries_goes_to_the_other_instances() {
             )
             .await;
     }
+
     for percent in [50, 100] {
         fixture.publish_shop(canary_at(percent)).await;
         let clients = Clients::new(&fixture.app(Settings::new("web")), "shop");
@@ -204,6 +208,7 @@ async fn zones_labels_and_subsets_change_while_a_program_runs() {
     let web = fixture.app(Settings::new("web").zone("east"));
     let clients = Clients::new(&web, "shop");
     assert_eq!(clients.used().await, ["a"]);
+
     fixture
         .publish_shop(json!({"zones": "ignore", "balance": "rr"}))
         .await;
@@ -211,10 +216,12 @@ async fn zones_labels_and_subsets_change_while_a_program_runs() {
     fixture
         .publish_shop(json!({"zones": "ignore", "balance": "rr", "subset": 1}))
         .await;
+
     let is_one_instance = |used: Vec<String>| used == ["a"] || used == ["b"];
     wait_until(async || is_one_instance(clients.used().await)).await;
     let shop = ServiceName::new("shop").unwrap();
     assert_eq!(web.registry().subscribers(&shop).await.unwrap().len(), 1);
+
     fixture
         .publish_shop(json!({"labels": {"disk": "ssd"}}))
         .await;
@@ -255,9 +262,11 @@ async fn invalid_upstreams_do_not_affect_the_other_configuration() {
     fixture
         .publish("web", json!({"upstreams": ["nginx"], "rate": 1}))
         .await;
+
     let web = fixture.app(Settings::new("web"));
     let clients = Clients::new(&web, "shop");
     assert_eq!(clients.used().await, ["a"]);
+
     let mut config = web.config::<Value>().await.unwrap();
     assert_eq!(config.load()["rate"], 1);
     fixture
@@ -336,16 +345,19 @@ async fn services_of_kratos_and_go_zero_are_called_under_their_own_names() {
     fixture
         .put("/microservices/shop/Greeter/1", &kratos.to_string())
         .await;
+
     for name in ["Order.Rpc", "shop/order"] {
         fixture
             .put(&format!("{name}/7587862094724130561"), &address.to_string())
             .await;
     }
+
     let web = fixture.app(Settings::new("web"));
     assert_eq!(Clients::new(&web, "shop/Greeter").used().await, ["foreign"]);
     for name in ["Order.Rpc", "shop/order"] {
         assert_eq!(Clients::new(&web, name).call_grpc("one").await, "foreign");
     }
+
     // Their keys have the prefixes of `shop`, but they are not its instances.
     let shop = web
         .registry()

@@ -274,19 +274,24 @@ async fn grpc_and_http_share_a_port() {
         .descriptors(catena_api::SERVICES)
         .http(routes());
     fixture.serve(both).await;
+
     let mut users = UserServiceClient::new(app.grpc_client("users").unwrap());
     let request = |id: &str| UserRequest {
         user_id: id.to_owned(),
     };
     let user = users.get_user(request("7")).await.unwrap().into_inner();
     assert_eq!(user.name, "Alice");
+
     let error = Error::from(users.get_user(request("8")).await.unwrap_err());
     assert_eq!((error.code(), error.reason()), (404, "USER_NOT_FOUND"));
+
     let orders = app.http_client("users").unwrap();
     assert_eq!(orders.get::<Order>("/orders/1").await.unwrap().item, "tea");
+
     let mut unknown = UsersClient::new(app.grpc_client("users").unwrap());
     let status = unknown.get(GetUserRequest { id: 1 }).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::Unimplemented);
+
     let metrics = app.metrics().render().unwrap();
     let help = "# HELP catena_channel_calls_total";
     assert_eq!(metrics.matches(help).count(), 1, "{metrics}");
@@ -300,9 +305,11 @@ async fn service_with_tls_is_found_and_called() {
     let (certificate, key) = (dir.path().join("own.pem"), dir.path().join("own.key"));
     std::fs::write(&certificate, own.cert.pem()).unwrap();
     std::fs::write(&key, own.signing_key.serialize_pem()).unwrap();
+
     let settings = Settings::new("shop").services_ca(certificate.to_str().unwrap());
     let fixture = Fixture::start_with(settings);
     let app = &fixture.app;
+
     let both = Service::new("users")
         .grpc(UserServiceServer::new(Users))
         .http(routes())
@@ -312,12 +319,15 @@ async fn service_with_tls_is_found_and_called() {
             client_ca: None,
         }));
     fixture.serve(both).await;
+
     let service = ServiceName::new("users").unwrap();
     let listed = app.registry().instances(&service).await.unwrap().instances;
     let schemes: Vec<Scheme> = listed[0].endpoints.iter().map(|at| at.scheme).collect();
     assert_eq!(schemes, [Scheme::Https, Scheme::Grpcs]);
+
     let orders = app.http_client("users").unwrap();
     assert_eq!(orders.get::<Order>("/orders/1").await.unwrap().item, "tea");
+
     let mut users = UserServiceClient::new(app.grpc_client("users").unwrap());
     let request = UserRequest {
         user_id: "7".to_owned(),
@@ -338,8 +348,10 @@ async fn configuration_changes_while_the_program_runs() {
     let fixture = Fixture::start();
     let own: Limits = fixture.app.own_settings().await.unwrap();
     assert_eq!(own.rate, 0);
+
     let mut limits = fixture.app.config::<Limits>().await.unwrap();
     assert_eq!(limits.load().rate, 0);
+
     let name = DocumentName::new("default", "shop", "app.yaml").unwrap();
     let change = Change {
         content: "rate: 7\n".into(),
@@ -378,6 +390,7 @@ async fn registry_and_configuration_use_the_same_id() {
     let free = std::net::TcpListener::bind(format!("127.0.0.{host}:0")).unwrap();
     let address = free.local_addr().unwrap().to_string();
     drop(free);
+
     let settings = Settings::new("shop").listen(&address);
     let settings = settings.drain_delay(Duration::ZERO);
     let app = App::with_store(fixture.app.kv(), settings).unwrap();
@@ -403,6 +416,7 @@ async fn each_process_follows_the_authentication_settings_with_an_id_of_its_own(
         let running = running.await.unwrap();
         processes.push((app, running));
     }
+
     for (app, running) in &processes {
         wait_for_listener(app, "auth", running.id()).await;
     }
@@ -447,6 +461,7 @@ async fn a_service_that_is_not_registered_reports_that_it_stops_and_still_answer
     // The test ends long before the delay.
     let settings = settings.drain_delay(Duration::from_secs(3600));
     let app = App::with_store(fixture.app.kv(), settings).unwrap();
+
     let service = Service::new("gateway").http(routes());
     let running = app.start(service.without_registration()).await.unwrap();
     let requests = async {
@@ -459,6 +474,7 @@ async fn a_service_that_is_not_registered_reports_that_it_stops_and_still_answer
         assert!(order.starts_with("HTTP/1.1 200 "), "{order}");
         assert!(!app.closing().is_cancelled(), "streams end too early");
     };
+
     tokio::select! {
         () = app.shut_down() => panic!("the delay has not passed"),
         () = requests => {}

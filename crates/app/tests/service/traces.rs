@@ -42,6 +42,7 @@ impl System {
         fixture
             .serve(collector.forms_below("/v1/").without_traces())
             .await;
+
         let requests = Arc::new(AtomicU32::new(0));
         let count = get(async move || match requests.fetch_add(1, SeqCst) % 2 {
             0 => Err(Error::of(&reasons::UNAVAILABLE)),
@@ -49,6 +50,7 @@ impl System {
         });
         let stock = Service::new("stock").http(Router::new().route("/count/{sku}", count));
         fixture.serve(stock.time_limit(TIMEOUT)).await;
+
         let client = fixture
             .app
             .http_client("stock")
@@ -60,11 +62,13 @@ impl System {
                 .await
                 .map(Success::new)
         });
+
         let fail = get(async || Error::internal("secret"));
         let routes = Router::new().route("/buy", buy).route("/fail", fail);
         fixture
             .serve(Service::new("shop").http(routes).time_limit(TIMEOUT))
             .await;
+
         let is_on = async {
             while !fixture.app.tracer("shop").is_on() {
                 tokio::task::yield_now().await;
@@ -109,6 +113,7 @@ async fn a_retried_call_has_a_span_for_each_attempt() {
             span.status.is_some(),
         )
     };
+
     let expected = [
         ("GET /buy", SpanKind::Server, None, false),
         ("call stock", SpanKind::Internal, Some(0), false),
@@ -117,6 +122,7 @@ async fn a_retried_call_has_a_span_for_each_attempt() {
         ("GET", SpanKind::Client, Some(1), false),
         ("GET /count/{sku}", SpanKind::Server, Some(4), false),
     ];
+
     let expected =
         expected.map(|(name, kind, parent, failed)| (name.to_owned(), kind, parent, failed));
     assert_eq!(Vec::from_iter(spans.iter().map(describe)), expected);
@@ -124,6 +130,7 @@ async fn a_retried_call_has_a_span_for_each_attempt() {
         spans[0].parent_span_id,
         0xe457_b5a2_e4d8_6bd1_u64.to_be_bytes()
     );
+
     let events = Vec::from_iter(spans[1].events.iter().map(|event| &*event.name));
     assert_eq!(events, ["instance chosen", "retry", "instance chosen"]);
     assert!(

@@ -48,11 +48,13 @@ impl Files {
     pub(super) fn open(options: LogOptions) -> io::Result<Self> {
         let dir = &options.dir;
         create_dir(dir)?;
+
         let lock = File::open(dir)?;
         lock.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => io::Error::other("another member writes to this directory"),
             TryLockError::Error(error) => error,
         })?;
+
         let quarter = options.bytes_max.saturating_sub(RUNS_BYTES_MAX) / 4;
         Ok(Self {
             changes: Series::new(dir, "changes", 3 * quarter),

@@ -29,10 +29,12 @@ impl Files {
                 gaps.push(format!("files with its {name} before {start} were deleted"));
             }
         }
+
         let runs = self.runs.records()?;
         gaps.extend(self.gaps(&runs, query));
         let member = &self.options.member;
         found.gaps = Vec::from_iter(gaps.into_iter().map(|text| Gap::new(member, text)));
+
         let starts = runs.into_iter().filter(|record| record.action == START);
         found.writers = starts.map(|start| start.target.into_owned()).collect();
         found.writers.dedup();
@@ -48,11 +50,13 @@ impl Files {
         if runs.is_empty() {
             gaps.push(("", &now, "files were deleted while the member was running"));
         }
+
         gaps.retain(|(start, end, _)| query.overlaps(start, end));
         if gaps.len() > GAPS_MAX {
             gaps.drain(..gaps.len() - GAPS_MAX);
             gaps[0] = ("", gaps[0].1, "the files `runs-*.jsonl` list several gaps");
         }
+
         let describe = |(start, end, reason): (&str, &str, &str)| match start {
             "" => format!("records before {end} can be missing: {reason}"),
             _ => format!("records from {start} to {end} can be missing: {reason}"),
@@ -70,6 +74,7 @@ impl Series {
             if !query.overlaps(&start, &now()) {
                 continue;
             }
+
             // One more than the limit shows that there are more.
             let mut newest = VecDeque::new();
             for line in self.lines(number)? {
@@ -79,6 +84,7 @@ impl Series {
                     newest.pop_front();
                 }
             }
+
             let newer = found;
             found = SearchResult {
                 records: newest.into(),

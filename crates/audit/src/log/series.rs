@@ -121,6 +121,7 @@ impl Series {
             None => self.open(self.numbers()?.pop().unwrap_or(1))?,
         };
         self.leave_if_changed(&mut current)?;
+
         let length = lines.len() as u64;
         if current.bytes > 0 && current.bytes + length > self.bytes_max / FILES_MAX {
             current = self.open(current.number + 1)?;
@@ -141,6 +142,7 @@ impl Series {
         let options = options.read(true).append(true).create(true).mode(0o640);
         let file = options.open(&path)?;
         let bytes = cut_after_last_line(&file)?;
+
         let mut total = self.bytes_max / FILES_MAX;
         for older in self.numbers()?.into_iter().rev().skip(1) {
             total += fs::metadata(self.path(older))?.size();
@@ -148,6 +150,7 @@ impl Series {
                 fs::remove_file(self.path(older))?;
             }
         }
+
         Ok(CurrentFile {
             file,
             path,

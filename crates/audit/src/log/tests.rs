@@ -102,6 +102,7 @@ fn another_program_can_move_truncate_or_delete_a_file() {
         |path| fs::write(path, ""),
         |path| fs::remove_file(path),
     ];
+
     for change in changes {
         let dir = tempfile::tempdir().unwrap();
         let log = start(dir.path(), None);
@@ -129,18 +130,22 @@ fn failed_writes_are_counted_and_reported_also_after_a_restart() {
     let lost = options.lost_records.clone();
     let log = Log::open(options).unwrap();
     log.start(7, None).unwrap();
+
     let path = dir.path().join("changes-000001.jsonl");
     symlink("no/such/file", &path).unwrap();
     append(&log, "a", Outcome::Ok);
     log.flush();
+
     // The log's own thread can be the one that has tried to write.
     while !log.is_failing() {
         std::thread::yield_now();
     }
     assert_eq!(lost.get(), 1);
+
     fs::remove_file(path).unwrap();
     append(&log, "b", Outcome::Ok);
     log.stop().unwrap();
+
     let (targets, gaps) = search(&start(dir.path(), Some(true)), "");
     assert_eq!(targets, "b");
     assert!(gaps.contains("could not be written"), "{gaps}");

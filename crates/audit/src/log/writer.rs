@@ -57,6 +57,7 @@ impl Log {
             (Some(last), _) if last.action != STOP => Some("the member has stopped abruptly"),
             _ => None,
         };
+
         if let Some(reason) = reason {
             let last_times = [last_run, files.changes.last_record()?]
                 .into_iter()
@@ -64,6 +65,7 @@ impl Log {
             let since = last_times.map(|record| record.time).max();
             files.note(GAP, &since.unwrap_or_default(), reason)?;
         }
+
         files.changes.resume()?;
         files.refusals.resume()?;
         files.note(START, &format!("{member_id:x}"), "")
@@ -146,6 +148,7 @@ fn write_in_background(files: &Files, signals: &Receiver<()>) {
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
+
         let lost = files.options.lost_records.get();
         if lost == lost_before {
             // Writes work again. If this one fails, the next round repeats it.

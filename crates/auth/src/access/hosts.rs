@@ -36,14 +36,17 @@ impl<'de> Deserialize<'de> for RuleHosts {
             One(String),
             List(Vec<String>),
         }
+
         let hosts = match value(from, EXPECTED)? {
             Written::One(host) => catena_text::list(&host).map(str::to_owned).collect(),
             Written::List(hosts) => hosts,
         };
+
         // An empty list must not make a public rule apply to all hosts.
         if hosts.is_empty() || !hosts.iter().all(|host| is_pattern(host)) {
             return Err(invalid(EXPECTED));
         }
+
         Ok(Self(
             hosts.iter().map(|host| host.to_ascii_lowercase()).collect(),
         ))

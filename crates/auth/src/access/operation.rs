@@ -40,6 +40,7 @@ impl Operation {
         let mut get = operation("Get", Method::GET, "/users/{}", false);
         get.routes.push((Method::GET, "/user/{}".to_owned()));
         get.grpc_paths.push("/example.UserService/GetUser".into());
+
         vec![
             get,
             operation("Create", Method::POST, "/users", false),
@@ -82,6 +83,7 @@ impl Operation {
         if has_configured_route {
             return None;
         }
+
         let method = match *request.method() {
             Method::HEAD => &Method::GET,
             _ => request.method(),

@@ -78,9 +78,11 @@ impl AccessRules {
         let Some(pattern) = PathPattern::parse(&normalize(path)) else {
             panic!("{path:?} is not a path such as /users/{{id}}");
         };
+
         if let Some(warning) = pattern.warning() {
             tracing::warn!(path, warning, "an access rule cannot work");
         }
+
         let rule = Rule {
             position: None,
             path: pattern,
@@ -89,6 +91,7 @@ impl AccessRules {
             access,
             check: RuleCheck::default(),
         };
+
         let _is_valid = self.rules.set(path, rule);
         self
     }
@@ -306,12 +309,14 @@ impl Fields {
         if self.public && !self.scopes.is_empty() {
             return Err("either `public: true` or `scopes`");
         }
+
         let mut path = normalize(&self.path).into_owned();
         // Its author may mean one segment. Opening everything below the path would then be unsafe.
         let is_ambiguous = self.public && path.ends_with("/*");
         if is_ambiguous {
             path = format!("{}%2A", path.trim_end_matches('*'));
         }
+
         let path =
             PathPattern::parse(&path).ok_or("a path such as /users/{id} or /files/{*rest}")?;
         let methods = Methods::parse(&self.methods).ok_or("HTTP methods such as GET")?;
@@ -325,6 +330,7 @@ impl Fields {
                 "a scope is one word: write several scopes as a list, such as [admin, users]";
             check.warn("scopes", message);
         }
+
         Ok(Rule {
             position: None,
             path,
@@ -348,6 +354,7 @@ impl<'de> Deserialize<'de> for AccessRules {
                 "one rule for each path and method (access.{second} repeats access.{first})"
             ))
         };
+
         let mut list = Vec::<Rule>::deserialize(from)?;
         for position in 0..list.len() {
             list[position].position = Some(position);
@@ -356,11 +363,13 @@ impl<'de> Deserialize<'de> for AccessRules {
                 return Err(repetition((first, position)));
             }
         }
+
         let configured = CheckedRules::new(list, |rule| {
             let key = (rule.path.shape(), rule.hosts.clone());
             (key, &mut rule.methods, &rule.check)
         });
         let configured = configured.map_err(repetition)?;
+
         let mut rules = PathRules::default();
         for rule in &configured.rules {
             rules.push(&rule.path, rule.methods.clone(), rule.clone());

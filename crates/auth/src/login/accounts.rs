@@ -88,6 +88,7 @@ impl LoginAttempt<'_> {
         if is_right {
             Actor::identify(name);
         }
+
         let stored = stored.filter(|_| is_right);
         let (stored, account_revision) = stored.ok_or_else(|| Error::of(&LOGIN_FAILED))?;
         let version = AccountVersion {
@@ -163,6 +164,7 @@ impl Accounts {
         let revision = old.as_ref().map(|old| old.mod_revision);
         let old = old.and_then(|old| serde_json::from_slice::<StoredAccount>(&old.value).ok());
         let generation = old.and_then(|old| old.generation).unwrap_or_default();
+
         let id = RevocationId::of_account(name);
         let revocation = SubjectRevocation::prepare(kv, &self.revocations, id, generation).await?;
         let change = match new {
@@ -173,6 +175,7 @@ impl Accounts {
             }
             None => request::delete(key.clone()).op(),
         };
+
         let txn = TxnRequest {
             compare: vec![request::modified_at(key, revision.unwrap_or(0))],
             success: vec![change],

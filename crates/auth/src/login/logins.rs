@@ -147,17 +147,20 @@ impl Logins {
                 return Err(Error::of(&TOKEN_INVALID).with_source("the token was used before"));
             }
         };
+
         // Another region can have ended the session, or have copied it back.
         let ids = revocation_ids(settings, &session.id);
         let mut stamps: Vec<_> = ids.into_iter().map(|id| id.at(0)).collect();
         let login_ms = session.account.login_ms.unwrap_or_default();
         stamps.push(RevocationId::of_subject(&session.subject).at(login_ms));
+
         for stamp in stamps {
             if self.revocations.is_stored(stamp).await? {
                 self.end_session(settings, login, &session.id).await?;
                 return Err(Error::of(&TOKEN_INVALID).with_source("the session has ended"));
             }
         }
+
         let generation = self.default_generation(&session.subject);
         let accounts = &self.accounts;
         let account = accounts.find_unchanged(&session.subject, &session.account);

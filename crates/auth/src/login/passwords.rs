@@ -51,6 +51,7 @@ pub(super) async fn verify(password: String, hash: Option<String>) -> Result<boo
     if VERIFIED.get(&fingerprint).is_some() {
         return Ok(true);
     }
+
     run(move || {
         let is_right = PasswordHash::new(&hash).is_ok_and(|hash| {
             let verified = Argon2::default().verify_password(password.as_bytes(), &hash);

@@ -31,12 +31,14 @@ pub async fn revoke(
     let id = id.ok_or_else(|| {
         invalid("it cannot be revoked, because it has neither an id (`jti`) nor a session (`sid`)")
     })?;
+
     let mut expiry = claims.exp;
     if claims.sid.is_some() {
         // The session may have newer tokens, which are valid for as long as this one was.
         let lifetime = claims.exp.saturating_sub(claims.iat.unwrap_or(claims.exp));
         expiry = expiry.max(now().saturating_add(lifetime));
     }
+
     let ttl_secs = expiry.saturating_add(LEEWAY_SECS).saturating_sub(now());
     let ttl_secs = u64::try_from(ttl_secs).map_err(|_negative| Error::of(&TOKEN_EXPIRED))?;
     let session = match &claims.sid {
@@ -45,6 +47,7 @@ pub async fn revoke(
             .map_err(store_error)?,
         None => None,
     };
+
     // The revocation outlives the copies of the session in other regions.
     let ttl = Duration::from_secs(ttl_secs)
         .saturating_add(session.as_ref().map_or(Duration::ZERO, |(_, ttl)| *ttl));

@@ -101,6 +101,7 @@ impl Sessions {
         let Some((id, secret)) = token.split_once('.') else {
             return Ok(RefreshOutcome::Unknown);
         };
+
         let key = format!("{}{id}", self.prefix);
         let response = self.kv.range(request::get(key.clone())).await?;
         let Some(kv) = response.kvs.first().map(|kv| kv.view()) else {
@@ -109,6 +110,7 @@ impl Sessions {
         let Ok(stored) = serde_json::from_slice::<StoredSession>(&kv.value) else {
             return Ok(RefreshOutcome::Unknown);
         };
+
         let id = id.to_owned();
         // The time for comparing hashes reveals nothing about the secret.
         if hash(secret) == stored.secret {
@@ -116,6 +118,7 @@ impl Sessions {
             let session = Session::new(id.clone(), stored.subject, stored.account, generation);
             let put = self.put(&session, ttl).await?;
             let new_lease = put.lease;
+
             let txn = TxnRequest {
                 compare: vec![request::modified_at(key.clone(), kv.mod_revision)],
                 success: vec![put.op()],
@@ -125,6 +128,7 @@ impl Sessions {
             // The lease without a key would stay in the store until it expires.
             let unused_lease = if is_replaced { kv.lease } else { new_lease };
             let _ignored = self.kv.lease_revoke(unused_lease).await;
+
             if is_replaced {
                 return Ok(RefreshOutcome::Session(session));
             }
@@ -181,6 +185,7 @@ pub(super) async fn find_session(
         keys_only: true,
         ..request::get_prefix(prefix.clone())
     };
+
     for found in kv.range(keys).await?.kvs {
         let found = found.view();
         let own_id = found

@@ -18,6 +18,7 @@ pub(super) async fn download(url: &Uri) -> Result<Vec<u8>, BoxError> {
         let request = Request::get(&url)
             .header(header::ACCEPT, "application/json")
             .body(Bytes::new())?;
+
         let target = url.clone();
         let client = spawn_blocking(move || WebClient::new(&target)).await??;
         let response = client.send(request).await;

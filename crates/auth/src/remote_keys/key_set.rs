@@ -31,6 +31,7 @@ impl KeySet {
                 }
             }
         }
+
         match (keys.is_empty(), first_fault) {
             (true, None) => return Err("the key set has no key for signatures".to_owned()),
             (true, Some(fault)) => return Err(format!("the key set has no usable key: {fault}")),
@@ -53,6 +54,7 @@ fn parse(jwk: &Value) -> Result<Vec<Key>, String> {
         // This includes secrets: everybody who can read one could sign tokens.
         (kind, _) => return Err(unsupported("key type", kind)),
     };
+
     let declared = text(jwk, "alg");
     let is_declared = |algorithm: &&Algorithm| {
         declared.is_empty() || parse_algorithm(declared) == Some(**algorithm)
@@ -62,6 +64,7 @@ fn parse(jwk: &Value) -> Result<Vec<Key>, String> {
         verifying: VerifyingKey::new(*algorithm, bytes.clone()),
         signing: None,
     });
+
     let keys: Vec<Key> = keys.collect();
     match keys.is_empty() {
         true => Err(unsupported("algorithm", declared) + " with this key"),

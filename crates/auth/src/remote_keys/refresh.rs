@@ -61,6 +61,7 @@ impl RemoteKeys {
                 sleep(pause).await;
             }
         });
+
         Self {
             shared,
             _refresher: AbortOnDropHandle::new(refresher),
@@ -118,6 +119,7 @@ impl Shared {
                 return is_current;
             }
         }
+
         let read = timeout(READ_TIMEOUT, self.source.read()).await;
         let is_current = match read.unwrap_or_else(|_late| Err("no answer".into())) {
             Ok(keys) => {
@@ -131,6 +133,7 @@ impl Shared {
                 false
             }
         };
+
         *last_read = Some((Instant::now(), is_current));
         is_current
     }
@@ -156,6 +159,7 @@ mod tests {
                 counted.fetch_add(1, Relaxed);
             }
         });
+
         let shared = Shared::new(KeySource::key_set(&url).unwrap());
         for _ in 0..3 {
             assert!(!shared.refresh().await);

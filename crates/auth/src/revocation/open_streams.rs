@@ -32,12 +32,14 @@ impl OpenStreams {
         let revocation = CancellationToken::new();
         let mut streams = self.0.lock();
         let number = streams.next;
+
         streams.next += 1;
         for stamp in token.stamps() {
             streams
                 .entries
                 .insert((stamp.id, number), (stamp.generation, revocation.clone()));
         }
+
         OpenStream {
             streams: self,
             token,

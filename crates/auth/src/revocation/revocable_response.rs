@@ -49,10 +49,12 @@ pub(crate) fn end_when_revoked(
             .insert(CloseSignal::new(condition));
         return response;
     }
+
     let is_streamed = response.extensions().get::<StreamedBody>().is_some();
     if !is_streamed && response.body().size_hint().exact().is_some() {
         return response;
     }
+
     response.map(|body| {
         Body::new(RevocableBody {
             body,
@@ -129,6 +131,7 @@ impl http_body::Body for RevocableBody {
         if self.ended {
             return Poll::Ready(None);
         }
+
         // `poll_revocation` alone would not end a body that always has data ready.
         if !self.revoked.contains(&self.token) {
             match Pin::new(&mut self.body).poll_frame(cx) {
@@ -251,6 +254,7 @@ mod tests {
             let frames = stream::iter([Err::<Bytes, _>(lost)]);
             let response = Response::new(Body::from_stream(frames));
             let mut body = end_when_revoked(response, &token(), &revoked).into_body();
+
             let revoke = async {
                 sleep(REVOCATION_DELAY / 2).await;
                 if is_revoked {

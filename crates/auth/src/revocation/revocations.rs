@@ -41,6 +41,7 @@ impl Revocations {
             is_first_read: true,
             changed: Arc::default(),
         };
+
         Self {
             kv,
             prefix,

@@ -140,9 +140,11 @@ mod tests {
         assert_eq!(poll!(&mut first), Poll::Pending);
         assert_eq!(poll!(&mut second), Poll::Pending);
         assert_eq!(poll!(&mut other), Poll::Pending);
+
         revoked.insert(id("a"), 1);
         assert_eq!(poll!(&mut first), Poll::Ready(()));
         assert_eq!(poll!(&mut second), Poll::Pending);
+
         revoked.replace(HashMap::from([(id("one"), 1)]), &revoked.snapshot());
         assert_eq!(poll!(&mut second), Poll::Ready(()));
         assert_eq!(poll!(&mut other), Poll::Pending);

@@ -67,6 +67,7 @@ impl SubjectRevocation {
             // Regions copy only revocations that have a lease.
             None => (0, store::grant(kv, STORED_FOR_MAX).await?),
         };
+
         let value = json!({ "generation": self.generation }).to_string();
         let put = PutRequest {
             lease,
@@ -74,6 +75,7 @@ impl SubjectRevocation {
         };
         txn.compare.push(request::modified_at(self.key, revision));
         txn.success.push(put.op());
+
         let is_written = kv.txn(txn).await?.succeeded;
         if !is_written && self.stored.is_none() {
             kv.lease_revoke(lease).await?;

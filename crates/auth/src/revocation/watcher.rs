@@ -82,6 +82,7 @@ impl RevocationWatcher {
             serializable: true,
             ..request::get_prefix(self.prefix.clone())
         };
+
         let mut reported = None;
         loop {
             let error = match self.kv.range(request.clone()).await {

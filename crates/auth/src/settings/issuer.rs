@@ -100,10 +100,12 @@ impl<'de> Deserialize<'de> for Issuer {
         if fields.issuer.is_empty() || audience.is_empty() || audience.contains(&String::new()) {
             return Err(invalid("an issuer and an audience that are not empty"));
         }
+
         let mut ids = BTreeSet::new();
         if !fields.keys.iter().all(|key| ids.insert(&key.id)) {
             return Err(invalid("keys with different ids"));
         }
+
         let key_source = match &fields.jwks_url {
             Some(url) => {
                 let source = KeySource::key_set(url);
@@ -116,6 +118,7 @@ impl<'de> Deserialize<'de> for Issuer {
             }
             None => None,
         };
+
         Ok(Self {
             name: fields.issuer,
             audience,

@@ -75,20 +75,24 @@ impl<'de> Deserialize<'de> for AuthSettings {
             manage_users,
             login,
         } = Fields::deserialize(from)?;
+
         // In the public half of the settings, Catena's issuer has only public keys.
         let signing = issuers
             .iter()
             .position(|issuer| issuer.signing_key().is_some());
+
         let with_keys = issuers.iter().position(|issuer| !issuer.keys.is_empty());
         if let Some(index) = signing.or(with_keys) {
             issuers[index].is_catena = true;
         }
+
         let settings = Self {
             issuers,
             access,
             user_managers: manage_users,
             login,
         };
+
         if settings.issuers.is_empty() {
             return Err(invalid("at least one issuer"));
         }

@@ -22,6 +22,7 @@ impl AuthSettings {
             // A key set does not name issuers, so each issuer could sign the tokens of the others.
             return Err(refusal("a JWKS URL needs exactly one issuer with `keys`"));
         }
+
         let issuers = self
             .issuers
             .iter()
@@ -31,6 +32,7 @@ impl AuthSettings {
         if !self.user_managers.is_empty() {
             table["manage-users"] = json!(self.user_managers);
         }
+
         let checked = serde_json::from_value::<Self>(table.clone());
         checked.map_err(|error| refusal(&error.to_string()))?;
         Ok(format!("{:#}", json!({ "auth": table })))
@@ -49,6 +51,7 @@ fn public_issuer(issuer: &Issuer, jwks_url: Option<&str>) -> Result<Value> {
             table["keys"] = json!(keys);
         }
     }
+
     let names = &issuer.claim_names;
     if let Some(name) = &names.audience {
         table["audience-claim"] = json!(name);

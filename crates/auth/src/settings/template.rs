@@ -20,6 +20,7 @@ impl AuthSettings {
             .filter_map(|line| std::str::from_utf8(line).ok())
             .collect();
         let key = lines.join("\n            ");
+
         // JSON's strings are valid in YAML.
         let issuer = serde_json::to_string(issuer).map_err(Error::internal)?;
         Ok(format!(

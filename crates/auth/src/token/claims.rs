@@ -85,6 +85,7 @@ impl Claims {
         if audience.is_empty() {
             return Err(missing(name));
         }
+
         match accepted
             .iter()
             .any(|accepted| audience.contains(&accepted.as_str()))

@@ -37,6 +37,7 @@ impl AuthSettings {
         if subject.is_empty() {
             return Err(unusable("the subject must not be empty".to_owned()));
         }
+
         let no_key = || Error::internal("the settings have no private key");
         let (issuer, key) = self.signing_key().ok_or_else(no_key)?;
         let signing = key.signing.as_ref().ok_or_else(no_key)?;
@@ -44,6 +45,7 @@ impl AuthSettings {
         let ttl = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
         let mut id = [0; 16];
         rand::rng().fill_bytes(&mut id);
+
         let mut claims = json!({
             "iss": issuer.name,
             "aud": issuer.audience,
@@ -52,6 +54,7 @@ impl AuthSettings {
             "iat": now,
             "jti": BASE64_URL_SAFE_NO_PAD.encode(id),
         });
+
         claims[ISSUED_MS] = json!(now_ms());
         if let Some(generation) = generation {
             claims[ACCOUNT_GENERATION] = json!(generation);
@@ -60,6 +63,7 @@ impl AuthSettings {
             claims["sid"] = json!(session);
         }
         write_named_claims(&mut claims, issuer, subject, scopes);
+
         let (algorithm, key_id) = (key.verifying.algorithm(), json!(key.id));
         let header = format!(r#"{{"typ":"JWT","alg":"{algorithm}","kid":{key_id}}}"#);
         let parts = [header, claims.to_string()].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part));
@@ -85,6 +89,7 @@ fn write_named_claims(claims: &mut Value, issuer: &Issuer, subject: &str, scopes
     if let Some(name) = &names.subject {
         claims[name] = json!(subject);
     }
+
     // A list is preferred, because it keeps a name with spaces in one piece.
     let mut names = names.scopes.iter().map(String::as_str);
     match names

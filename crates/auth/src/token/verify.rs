@@ -38,15 +38,18 @@ pub(crate) fn verify<'a>(
     if header.crit.is_some() {
         return Err(InvalidToken::Malformed("it has an unknown extension"));
     }
+
     let is_access_token = |typ: &String| TYPES.iter().any(|known| typ.eq_ignore_ascii_case(known));
     if !header.typ.as_ref().is_none_or(is_access_token) {
         return Err(InvalidToken::Malformed("it is not an access token"));
     }
+
     let algorithm = parse_algorithm(&header.alg);
     let algorithm = algorithm.ok_or_else(|| InvalidToken::Algorithm(excerpt(&header.alg)))?;
     let claims =
         parse(claims).ok_or(InvalidToken::Malformed("its claims are not a JSON object"))?;
     let claims = Claims::new(claims)?;
+
     // No key accepts an empty signature.
     let signature = BASE64_URL_SAFE_NO_PAD.decode(signature).unwrap_or_default();
     let mut refused = InvalidToken::UnknownKey;
@@ -63,6 +66,7 @@ pub(crate) fn verify<'a>(
             }
             continue;
         }
+
         // The settings can list an issuer several times, with different audiences.
         match claims.check_audience(&issuer.claim_names, &issuer.audience) {
             Ok(()) => return check_claims(claims, issuer, now),
@@ -82,11 +86,13 @@ pub(crate) fn check_claims(
     if claims.exp + LEEWAY_SECS <= now {
         return Err(InvalidToken::Expired);
     }
+
     for (name, begins) in [("nbf", claims.nbf), ("iat", claims.iat)] {
         if begins.is_some_and(|begins| begins > now + LEEWAY_SECS) {
             return Err(InvalidToken::claim(name, "is in the future"));
         }
     }
+
     let subject = claims.subject(&issuer.claim_names)?;
     Ok(Identity::new(VerifiedClaims {
         token_revocation_id: claims.token_revocation_id(),

@@ -103,13 +103,16 @@ impl fmt::Display for Manifest {
             }
             writeln!(f)?;
         }
+
         for (name, file) in &self.shared {
             writeln!(f, "  {:18} in {}", printable(name), printable(file))?;
         }
         writeln!(f, "not covered:")?;
+
         for part in &self.not_covered {
             writeln!(f, "  {}", printable(part))?;
         }
+
         write!(
             f,
             "  traces and their metrics\n  settings, certificates and key files, such as the folder admin/"

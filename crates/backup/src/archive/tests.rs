@@ -21,11 +21,13 @@ async fn every_truncation_and_a_wrong_hash_are_found() {
     let path = dir.path().join("file");
     pack(&manifest, dir.path(), &path).unwrap();
     assert_eq!(unpack(&path, None).await.unwrap(), manifest);
+
     let bytes = fs::read(&path).unwrap();
     for length in 0..bytes.len() {
         fs::write(&path, &bytes[..length]).unwrap();
         assert!(unpack(&path, None).await.is_err(), "{length} bytes");
     }
+
     fs::remove_file(&path).unwrap();
     manifest.files[1].sha256.push('0');
     pack(&manifest, dir.path(), &path).unwrap();

@@ -84,10 +84,12 @@ impl FromStr for Address {
         if cfg!(not(feature = "s3")) {
             return Err(AddressError::NotBuilt);
         }
+
         let parts = catena_text::trim(text).split_once("://");
         let (_, mut rest) = parts
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("s3"))
             .ok_or(AddressError::Form)?;
+
         let mut credentials = None;
         // A secret can have slashes, which a parser of URLs would take for the path.
         if let Some((user, place)) = rest.rsplit_once('@') {
@@ -96,11 +98,13 @@ impl FromStr for Address {
             credentials = Some((decode(key), decode(secret)));
             rest = place;
         }
+
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         let path = path.trim_end_matches('/');
         if !path.split('/').all(is_plain) {
             return Err(AddressError::Name);
         }
+
         let path = format!("{path}/");
         let (bucket, prefix) = path.split_once('/').ok_or(AddressError::Form)?;
         let mut address = Self {
@@ -112,6 +116,7 @@ impl FromStr for Address {
             is_virtual_host: false,
             ca_file: None,
         };
+
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             address.set(&name, &value)?;
         }

@@ -44,6 +44,7 @@ fn encryptor(text: &str) -> Result<Encryptor> {
             )),
         }
     };
+
     let recipients: Vec<_> = catena_text::list(text).map(parse).collect::<Result<_>>()?;
     Ok(Encryptor::with_recipients(
         recipients.iter().map(|key| &**key),
@@ -64,6 +65,7 @@ pub(crate) fn decrypt(identity: &Path, from: &Path, to: &Path) -> Result<()> {
     let keys = keys
         .context("--identity must name a file with a private key of age")?
         .into_identities()?;
+
     let encrypted = Decryptor::new_buffered(BufReader::new(File::open(from)?))?;
     let mut input = match encrypted.decrypt(keys.iter().map(|key| &**key as _)) {
         Err(DecryptError::NoMatchingKeys) => {
@@ -74,6 +76,7 @@ pub(crate) fn decrypt(identity: &Path, from: &Path, to: &Path) -> Result<()> {
         }
         input => input?,
     };
+
     io::copy(&mut input, &mut private::create_file(to)?)?;
     Ok(())
 }

@@ -60,6 +60,7 @@ impl Client {
                 .ok()
                 .filter(|value: &String| !value.is_empty())
         };
+
         let region = address.region.clone().or_else(|| variable("AWS_REGION"));
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
         let (endpoint, is_virtual_host) = match (&address.endpoint, variable("AWS_ENDPOINT_URL")) {
@@ -74,6 +75,7 @@ impl Client {
                 !address.bucket.contains('.'),
             ),
         };
+
         let credentials = address
             .credentials
             .as_ref()
@@ -84,11 +86,13 @@ impl Client {
             identity: None,
             body_bytes_max: PART_BYTES as usize,
         };
+
         let style = if is_virtual_host {
             UrlStyle::VirtualHost
         } else {
             UrlStyle::Path
         };
+
         Ok(Self {
             credentials: credentials.context(
                 "the bucket needs KEY:SECRET@ in its URL, or AWS_ACCESS_KEY_ID and \
@@ -106,6 +110,7 @@ impl Client {
         let mut objects = BTreeMap::new();
         let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
         action.with_prefix(&self.prefix);
+
         for _ in 0..PAGES_MAX {
             let page = ListObjectsV2::parse_response(&self.call(signed(&action)).await?);
             let page = page.context("the answer is no list of S3")?;
@@ -118,6 +123,7 @@ impl Client {
                 None => return Ok(objects),
             }
         }
+
         Err(anyhow!(
             "there are too many objects: give the backups a prefix of their own"
         ))
@@ -132,6 +138,7 @@ impl Client {
                 &self.bucket.create_multipart_upload(credentials, &key),
             ))
             .await?;
+
         let upload = CreateMultipartUpload::parse_response(&answer)
             .context("the answer has no id of an upload")?;
         let uploaded = self.upload_parts(&key, upload.upload_id(), file).await;
@@ -151,14 +158,17 @@ impl Client {
         let mut etags = Vec::new();
         let parts = file.metadata().await?.len().div_ceil(PART_BYTES);
         ensure!(parts <= PARTS_MAX.into(), "the backup has more than 78 GiB");
+
         for number in 1..=parts as u16 {
             let mut part = Vec::new();
             (&mut file).take(PART_BYTES).read_to_end(&mut part).await?;
+
             let checksum = BASE64_STANDARD.encode(Md5::digest(&part));
             let mut action =
                 self.bucket
                     .upload_part(Some(&self.credentials), key, number, upload_id);
             action.headers_mut().insert(CONTENT_MD5, checksum.clone());
+
             let response = self
                 .send(
                     signed(&action).header(CONTENT_MD5, checksum),
@@ -172,6 +182,7 @@ impl Client {
                 .context("a part has no ETag")?;
             etags.push(etag.to_str()?.to_owned());
         }
+
         let (request, body) = {
             let etags = etags.iter().map(String::as_str);
             let action = self.bucket.complete_multipart_upload(
@@ -182,6 +193,7 @@ impl Client {
             );
             (signed(&action), action.body())
         };
+
         self.send(request, body.into(), PART_TIMEOUT)
             .await
             .map(drop)
@@ -274,6 +286,7 @@ fn refusal(body: &[u8]) -> Option<String> {
             .into_owned(),
         )
     };
+
     Some(format!(
         "{}: {}",
         element("Code")?,

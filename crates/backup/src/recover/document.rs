@@ -29,6 +29,7 @@ pub(super) async fn recover(
         doc,
     )?;
     let [content_key, meta_key] = name.keys();
+
     let saved = |key: &str| {
         let keys = snapshot::keys(snapshot, key.as_bytes())?;
         anyhow::Ok(keys.get(key.as_bytes()).map(|pair| pair.value()))
@@ -38,6 +39,7 @@ pub(super) async fn recover(
     if options.show {
         return Ok(print_content(&content)?);
     }
+
     let address = options.connection.store()?;
     let store = address.connect()?;
     let present = store
@@ -49,6 +51,7 @@ pub(super) async fn recover(
         print("there is nothing to change");
         return Ok(());
     }
+
     let [old, new] = [&present.unwrap_or_default(), &content]
         .map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     let difference = TextDiff::from_lines(&old, &new)
@@ -60,6 +63,7 @@ pub(super) async fn recover(
         print(NOT_APPLIED);
         return Ok(());
     }
+
     let meta: Option<Meta> = saved(&meta_key)?.and_then(|json| serde_json::from_slice(&json).ok());
     let change = Change {
         content,
@@ -67,6 +71,7 @@ pub(super) async fn recover(
         author: std::env::var("USER").unwrap_or_default(),
         comment: format!("from {origin}"),
     };
+
     let author = command_author(&store, address.tls.cert.as_ref()).await?;
     let center = config_center(Arc::new(store), modules, None).acting_as(author);
     let published = center.publish(&name, change, ExpectedVersion::Any).await?;

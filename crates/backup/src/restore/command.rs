@@ -272,6 +272,7 @@ fn replace_files(plan: &Plan, staged: &[TempDir]) -> Result<()> {
     for path in plan.restored.keys().chain(&plan.removed) {
         moves.push((path, unused_path(&create_parent(path)?, "before-restore")));
     }
+
     let mut old = BTreeSet::new();
     for (path, aside) in moves {
         let moved = move_aside(path, &aside);
@@ -279,6 +280,7 @@ fn replace_files(plan: &Plan, staged: &[TempDir]) -> Result<()> {
             old.insert(aside);
         }
     }
+
     for ((path, name), work) in plan.restored.iter().zip(staged) {
         directory::publish(&work.path().join(name), path)?;
         print(&format!("restored {}", path.display()));

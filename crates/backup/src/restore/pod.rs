@@ -46,6 +46,7 @@ pub async fn restore_pod(source: &Source, mut member: ServerSettings) -> Result<
         .stateful_set()
         .cloned()
         .context("the member needs --stateful-set")?;
+
     // The store must be able to start while the API server is down.
     let notes = set.annotations().await.unwrap_or_else(|error| {
         print_to_stderr(format_args!(
@@ -53,6 +54,7 @@ pub async fn restore_pod(source: &Source, mut member: ServerSettings) -> Result<
         ));
         BTreeMap::new()
     });
+
     let Some(backup) = notes.get(REQUEST).cloned() else {
         let cancelled = progress_of(&member.server.name);
         if notes.contains_key(&cancelled) {
@@ -60,17 +62,20 @@ pub async fn restore_pod(source: &Source, mut member: ServerSettings) -> Result<
         }
         return Ok(ExitCode::SUCCESS);
     };
+
     ensure!(
         backup.strip_prefix(IN_BUCKET) != Some(LATEST),
         "all pods must restore the same backup: set {REQUEST} to a name from `catena backup ls`"
     );
     member.server.initial_cluster = set.initial_cluster().await?;
+
     let mut pod = Pod {
         set,
         member,
         backup,
         notes,
     };
+
     until_interrupted(async {
         if !pod.has_restored(&pod.member.server.name) {
             pod.restore(source).await?;
@@ -121,11 +126,13 @@ impl Pod {
         let lock = lock_member(&self.member)?;
         let dir = create_dir(&self.member.server.data_dir)?;
         remove_work_folders(&dir);
+
         let work = work_folder(&dir)?;
         let (manifest, _) = source
             .unpack(Path::new(&self.backup), work.path(), &[])
             .await?;
         print(&format!("{} was {manifest}", self.backup));
+
         let earlier = self
             .notes
             .get(FIRST_REVISION)
@@ -139,9 +146,11 @@ impl Pod {
             manifest.revision,
             attempt.try_into()?,
         )?;
+
         self.report(VERIFIED).await?;
         self.wait_for_others().await?;
         retire_cluster(&self.set, recovery.cluster_id()).await?;
+
         let first_revision = recovery.first_revision();
         restore_member(recovery, &dir, work.path(), lock).await?;
         self.report(&first_revision.to_string()).await
@@ -159,6 +168,7 @@ impl Pod {
                 self.set.initial_cluster().await? == self.member.server.initial_cluster,
                 "the number of replicas has changed"
             );
+
             if self.all().all(|pod| self.progress(pod).is_some()) {
                 return Ok(());
             }

@@ -25,11 +25,13 @@ pub(super) async fn fetch_lacking(
     if lacking.is_empty() {
         return Ok(fetched);
     }
+
     for peer in full_store::instances(&saver.app).await? {
         let mut offered = peer.databases.iter();
         if !offered.any(|service| lacking.contains_key(service)) {
             continue;
         }
+
         let dir = work_folder(work)?;
         let manifest = match export(saver, &peer, dir.path(), may_delete).await {
             Ok(manifest) => manifest,
@@ -41,6 +43,7 @@ pub(super) async fn fetch_lacking(
                 continue;
             }
         };
+
         for (service, name) in lacking.clone() {
             if let Some(file) = manifest.file_of(&name) {
                 fs::hard_link(dir.path().join(file), work.join(&name))?;

@@ -75,6 +75,7 @@ async fn execute(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> Result<(
         Some(url) => url.to_owned(),
         None => announced_url(&*kv, namespace).await?,
     };
+
     // Opening would create it.
     let is_elsewhere = sqlite_file(&url).is_some_and(|file| !file.exists());
     let text = if command.given_url().is_none() && (is_elsewhere || url.contains("***")) {
@@ -98,6 +99,7 @@ async fn execute(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> Result<(
         let text = command.action.run(&url, namespace).await;
         text.map_err(anyhow::Error::msg)?
     };
+
     crate::print(text.trim_end());
     Ok(())
 }

@@ -42,6 +42,7 @@ pub(super) async fn of_remote(store: &RemoteStore) -> Vec<Finding> {
         let Some(url) = plain_url(endpoint).await else {
             continue;
         };
+
         let plain = RemoteStore {
             endpoints: vec![url.to_string()],
             tls: TlsFiles::default(),
@@ -69,6 +70,7 @@ async fn read_as_stranger(store: &RemoteStore) -> Option<Finding> {
     let mut stranger = store.clone();
     stranger.tls.cert.clear();
     stranger.tls.key.clear();
+
     let is_on_network = |url: &String| {
         url.parse()
             .is_ok_and(|url: MemberUrl| is_reachable(&url.socket))
@@ -78,6 +80,7 @@ async fn read_as_stranger(store: &RemoteStore) -> Option<Finding> {
     if stranger.endpoints.is_empty() {
         return None;
     }
+
     let kv = stranger.connect().ok()?;
     let read = timeout(READ_TIMEOUT, kv.range(request::get("\0"))).await;
     let failure = || Finding::failure(CHECK, open(&stranger.to_string()), client_remedy());

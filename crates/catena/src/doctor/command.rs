@@ -26,6 +26,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
                     "correct the setting; `catena config explain` prints every setting and its source"
                 }
             };
+
             return Ok(print_findings(&[Finding::failure(
                 "configuration",
                 detail,
@@ -33,6 +34,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
             )]));
         }
     };
+
     let mut findings = vec![Finding::ok("configuration", "all settings are valid")];
     let warnings = settings.values.warnings().iter();
     findings.extend(
@@ -43,10 +45,12 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
     if let StoreSettings::Embedded(member) = &settings.store {
         findings.extend(access::of_member(member));
     }
+
     findings.push(machine::files());
     let has_member = matches!(settings.store, StoreSettings::Embedded(_));
     let dirs = machine::data_directories(&settings);
     findings.extend(dirs.iter().map(|dir| machine::disk(dir, has_member)));
+
     // An embedded store does not run yet.
     if let StoreSettings::Remote(store) = &settings.store {
         let (found, is_usable) = store::check(store).await;
@@ -59,6 +63,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<ExitCode> {
         }
     }
     findings.extend(queue::check(&settings).await);
+
     for module in &settings.services {
         findings.extend(
             module

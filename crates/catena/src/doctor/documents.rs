@@ -19,6 +19,7 @@ pub(super) async fn check(store: &RemoteStore, namespace: &str) -> Vec<Finding> 
     let Ok(kv) = store.connect() else {
         return Vec::new();
     };
+
     let prefix = format!("/config/v1/{namespace}/");
     let listed = kv.range(RangeRequest {
         keys_only: true,
@@ -31,6 +32,7 @@ pub(super) async fn check(store: &RemoteStore, namespace: &str) -> Vec<Finding> 
         let (app, doc) = str::from_utf8(&key[prefix.len()..]).ok()?.split_once('/')?;
         DocumentName::new(namespace, app, doc).ok()
     });
+
     // Without the registry, because services need not run yet.
     let center = &config_center(Arc::new(kv), crate::modules::all(), None);
     let check = async |name: DocumentName| {

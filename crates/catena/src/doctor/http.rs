@@ -51,6 +51,7 @@ pub(crate) async fn get(url: String, files: &TlsFiles) -> Result<HealthResponse>
         _ => WebOptions::default(),
     };
     options.body_bytes_max = RESPONSE_BYTES_MAX;
+
     let client = WebClient::with_options(&url, options).map_err(Error::msg)?;
     let (head, body) = client.get(url).await.map_err(Error::msg)?.into_parts();
     let date = head.headers.get(header::DATE).and_then(|date| {

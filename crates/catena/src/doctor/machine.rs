@@ -47,6 +47,7 @@ fn addresses(settings: &RunSettings) -> Vec<(String, String)> {
         let address = settings.values.text(&format!("{name}.listen"));
         all.push((address.to_owned(), format!("--{name}-listen")));
     }
+
     if let StoreSettings::Embedded(member) = &settings.store {
         let (server, tls) = (&member.server, &member.tls.urls);
         for (plain, secure, flag) in [
@@ -130,6 +131,7 @@ async fn running_service(address: &str) -> Option<Finding> {
             )
         });
     };
+
     let body: serde_json::Value = serde_json::from_str(&response.body).ok()?;
     let checks = body["checks"].as_object()?.iter();
     let failed = checks
@@ -179,12 +181,14 @@ pub(super) fn member_tls(settings: &RunSettings) -> Vec<Finding> {
         StoreSettings::Embedded(member) if member.tls.is_used() => member,
         _ => return Vec::new(),
     };
+
     // Generated certificates must not be left in the data directory.
     let scratch = tempfile::tempdir().map_err(|error| error.to_string());
     if let Err(error) = scratch.and_then(|dir| member.tls.open(dir.path())) {
         let remedy = "correct the file, or the flag that names it";
         return vec![Finding::failure("tls", error, remedy)];
     }
+
     let mut findings: Vec<Finding> = Vec::new();
     for fault in member.tls.certificate_faults(&member.server) {
         let remedy =
@@ -198,6 +202,7 @@ pub(super) fn member_tls(settings: &RunSettings) -> Vec<Finding> {
             findings.push(finding);
         }
     }
+
     if findings.is_empty() {
         findings.push(Finding::ok(
             "tls",
@@ -281,6 +286,7 @@ fn sync_latency_finding(dir: &Path, mut times: Vec<Duration>, has_member: bool) 
     if p99 <= FSYNC_P99_MAX {
         return Finding::ok("disk", detail);
     }
+
     let max = FSYNC_P99_MAX.as_millis();
     let remedy = match has_member {
         true => {
@@ -330,6 +336,7 @@ mod tests {
         let findings = ports(&values.settings().unwrap(), true).await;
         let severities: Vec<Severity> = findings.iter().map(|found| found.severity).collect();
         assert_eq!(severities, [Severity::Ok, Severity::Failure]);
+
         let detail = &findings[1].detail;
         assert!(
             detail.ends_with("--user-listen has the same port"),
@@ -368,6 +375,7 @@ mod tests {
             Severity::Ok
         );
         times[1] = Duration::from_millis(20);
+
         for has_member in [true, false] {
             let found = sync_latency_finding(dir, times.clone(), has_member);
             assert_eq!(found.severity, Severity::Warning);
@@ -376,6 +384,7 @@ mod tests {
             let remedy = found.remedy.unwrap();
             assert_eq!(remedy.contains("--election-timeout"), has_member);
         }
+
         // The disk was so slow that no write finished in time.
         assert_eq!(
             sync_latency_finding(dir, Vec::new(), true).severity,

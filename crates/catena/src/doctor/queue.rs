@@ -20,11 +20,13 @@ pub(super) async fn check(settings: &RunSettings) -> Vec<Finding> {
     if !is_used || !url.starts_with("kafka:") {
         return Vec::new();
     }
+
     let queue = match catena_queue::connect(url, &Options::default()).await {
         Ok(queue) => namespace::for_operator(queue, settings.values.text("namespace")),
         Err(cause) => return vec![Finding::failure(CHECK, cause, "correct --queue-url")],
     };
     let weak = queue.weak_topics().await;
+
     queue.close().await;
     match weak {
         Ok(weak) if weak.is_empty() => {

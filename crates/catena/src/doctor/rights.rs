@@ -21,6 +21,7 @@ pub(super) async fn check(
     let Ok(kv) = store.connect() else {
         return findings;
     };
+
     for service in settings
         .services
         .iter()
@@ -30,6 +31,7 @@ pub(super) async fn check(
         if !answer.is_err_and(|error| error.is(errors::PERMISSION_DENIED)) {
             continue;
         }
+
         let detail = format!(
             "this user of the store may not register the service {service}, or read its configuration"
         );

@@ -29,6 +29,7 @@ pub(super) async fn check(store: &RemoteStore) -> (Vec<Finding>, bool) {
             return (vec![finding], false);
         }
     };
+
     let clocks = store.endpoints.iter().map(|endpoint| async move {
         let url = member_url(endpoint)?;
         let response = timeout(TIME_LIMIT / 2, get(format!("{url}/version"), &store.tls)).await;
@@ -47,6 +48,7 @@ fn finding(check: Check) -> Finding {
     } else {
         check.name
     };
+
     let detail = match check.subject.as_str() {
         "store" => check.detail,
         subject => format!("{subject}: {}", check.detail),

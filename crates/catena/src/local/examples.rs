@@ -19,6 +19,7 @@ pub(crate) fn examples(
         let export = format!("export {}={}", namespace.variable(), namespace.text);
         examples.commands.push(export);
     }
+
     for module in modules::started(values) {
         let url = url(module.name());
         let (scheme, address) = url.split_once("://").unwrap_or_default();
@@ -28,9 +29,11 @@ pub(crate) fn examples(
             use_tls(&mut examples);
         }
     }
+
     if let Some(address) = catena_gateway::nacos::address(values) {
         examples.pages.push(format!("Clients of Nacos: {address}"));
     }
+
     let registry = format!(
         "etcdctl --endpoints={} get --prefix /registry/v1/",
         examples.endpoints
@@ -39,6 +42,7 @@ pub(crate) fn examples(
     if values.given("language").is_none() {
         examples.pages.push(language::HINT.to_owned());
     }
+
     format!(
         "  {}\n\n{}\n",
         examples.commands.join("\n  "),

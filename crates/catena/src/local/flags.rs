@@ -66,11 +66,13 @@ impl ServiceFlags {
         });
         given.read_flags(&self.0);
         warnings.extend_from_slice(given.warnings());
+
         let mut values = mode.defaults(dir, variables, &modules::started(&given));
         let key = variables
             .iter()
             .find(|(name, _)| name == CONFIG_KEY_VARIABLE);
         values.read_variables(key.cloned().as_slice(), |_| true);
+
         for setting in given.iter().filter(|it| it.source != Source::Default) {
             let (name, origin, command) = (setting.name.as_str(), &setting.origin, mode.command());
             match mode
@@ -91,6 +93,7 @@ impl ServiceFlags {
                 )),
             }
         }
+
         protect_databases(&mut values);
         values.check().map_err(anyhow::Error::msg)?;
         self.apply_ports(&mut values)?;
@@ -175,6 +178,7 @@ impl clap::Args for ServiceFlags {
             // This mode of `up` takes the most settings.
             _ => Mode::ServicesOnly,
         };
+
         let variables = module::variables().unwrap_or_default();
         let defaults = mode.defaults(Path::new("DATA_DIR"), &variables, modules::local());
         command
@@ -214,6 +218,7 @@ fn port_argument(module: &dyn Module, mode: Mode) -> Option<Arg> {
         true => format!("[default: {port} if free]"),
         false => format!("[default: {port}]"),
     };
+
     let details = match mode == Mode::Dev {
         true => "0 selects a free port",
         false => "each further instance uses the next port. 0 selects free ports",
@@ -233,6 +238,7 @@ pub(crate) fn misplaced_flag(arguments: &[String], error: &clap::Error) -> Optio
     if !matches!(command, "up" | "dev") || error.kind() != ErrorKind::UnknownArgument {
         return None;
     }
+
     let flag = error.get(ContextKind::InvalidArg)?.to_string();
     let (long, program) = (flag.strip_prefix("--")?, Catena::command());
     let has_flag = |name| {
@@ -242,6 +248,7 @@ pub(crate) fn misplaced_flag(arguments: &[String], error: &clap::Error) -> Optio
             .flat_map(Command::get_arguments);
         flags.any(|it| it.get_long() == Some(long))
     };
+
     let other = match (has_flag(command), has_flag("up"), has_flag("run")) {
         (false, true, _) => "catena up",
         (false, false, true) => "catena run SERVICE --registry embedded",

@@ -115,6 +115,7 @@ impl ServicePorts {
                 }
                 address.port = 0;
             }
+
             if address.port == 0 && module.port_flag().is_some() {
                 let port =
                     ReservedPort::select(&self.planned).context("cannot find a free port")?;

@@ -39,6 +39,7 @@ impl Mode {
                 "the command does not run the service {name}; start it with `catena run {name}`"
             ));
         }
+
         let reason = match setting.name.as_str() {
             _ if self == Self::MembersOnly => "--members-only starts no services",
             "services" => "the command runs all its services; `catena run` runs selected ones",
@@ -75,15 +76,18 @@ impl Mode {
             let address = format!("127.0.0.1:{}", ports::default_port(*module));
             values.set_default(&ports::listen_setting(*module), &address);
         }
+
         let mut set = |name: &str, text: &str| values.set(name, text, Source::File, name);
         for module in started {
             for (key, text) in module.local_settings(dir) {
                 set(&format!("{}.{key}", module.name()), &text);
             }
         }
+
         set(QUEUE_URL, &catena_util::sqlite_url(&dir.join("queue.db")));
         // A developer looks for the trace of a single request, and the collector shares the machine.
         set("trace-rate-max", "20");
+
         let mut given = variables.iter().filter(|(_, text)| !text.is_empty());
         if !given.any(|(name, _)| name == "OTEL_TRACES_SAMPLER") {
             set("trace-sampling", "1");
@@ -91,6 +95,7 @@ impl Mode {
         if let Some(language) = language::of_locale(variables) {
             set("language", language.tag());
         }
+
         if self == Self::Dev {
             set("log-level", "warn");
             set("log-format", "console");

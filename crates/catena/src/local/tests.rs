@@ -113,6 +113,7 @@ fn port_flag_overrides_a_variable_and_conflicts_with_a_flag() {
 #[test]
 fn preferred_port_is_taken_only_if_it_is_available() {
     assert_eq!(values("", "").text("collector.listen"), "127.0.0.1:4318");
+
     // Other programs on this machine can have the real port.
     let port = framework::free_port();
     let address = format!("127.0.0.1:{port}");
@@ -124,8 +125,10 @@ fn preferred_port_is_taken_only_if_it_is_available() {
         (values.text("collector.listen") == address, ports)
     };
     assert!(!assign(&format!("--http-port={port}")).0);
+
     let (has_port, _first) = assign("");
     assert!(has_port && ReservedPort::reserve(port).is_err());
+
     let (has_port, second) = assign("");
     assert!(!has_port && second.notes.len() == 1);
     // A port that the user has chosen is never replaced.

@@ -81,6 +81,7 @@ fn files(options: &NewOptions) -> Result<Vec<PackageFile>> {
     if RESERVED_NAMES.contains(&name.as_str()) {
         bail!("cargo does not accept a program with the name {name:?}: choose another name");
     }
+
     let rest = options.rest || !(options.grpc || options.queue);
     let databases = if options.queue { "/*.db*\n" } else { "" };
     let mut files = vec![
@@ -91,11 +92,13 @@ fn files(options: &NewOptions) -> Result<Vec<PackageFile>> {
     if rest {
         files.push(("src/rest.rs", include_str!("template/rest.rs").to_owned()));
     }
+
     if options.queue {
         let points = include_str!("../../../app/examples/queue/points.rs");
         let points = points.replace(r#"Tables::new("points""#, &format!("Tables::new({name:?}"));
         files.push(("src/points.rs", points));
     }
+
     if options.grpc {
         files.push((
             "src/greeter.rs",
@@ -127,6 +130,7 @@ fn manifest(options: &NewOptions) -> Result<String> {
             "{repository} is neither a directory ({error}) nor a URL, such as https://host/catena.git or ssh://git@host/catena.git"
         ),
     };
+
     let features = if options.queue {
         ", features = [\"queue\"]"
     } else {
@@ -139,6 +143,7 @@ fn manifest(options: &NewOptions) -> Result<String> {
     if options.grpc {
         text.push_str("prost = \"0.14\"\n");
     }
+
     text.push_str("tokio = { version = \"1\", features = [\"macros\", \"rt-multi-thread\"] }\n");
     if options.grpc {
         text.push_str("tonic = \"0.14\"\ntonic-prost = \"0.14\"\n\n[build-dependencies]\nprotox = \"0.10\"\ntonic-prost-build = \"0.14\"\n");
@@ -146,6 +151,7 @@ fn manifest(options: &NewOptions) -> Result<String> {
     if options.queue {
         text.push_str("\n[features]\ndatabase-servers = [\"catena-app/database-servers\"]\nkafka = [\"catena-app/kafka\"]\n");
     }
+
     if is_in_workspace(&std::env::current_dir()?) {
         // Otherwise cargo would expect the package to be a member of that workspace.
         text.push_str("\n[workspace]\n");
@@ -175,6 +181,7 @@ fn main_file(options: &NewOptions, rest: bool) -> String {
         calls.push(".grpc(greeter::service())".to_owned());
         calls.push(".descriptors(greeter::DESCRIPTORS)".to_owned());
     }
+
     if options.queue {
         modules.push_str("mod points;\n");
         routers.push("points::start(&app).await?");
@@ -184,11 +191,13 @@ fn main_file(options: &NewOptions, rest: bool) -> String {
         modules.push_str("mod rest;\n");
         routers.push("rest::routes()");
     }
+
     match routers[..] {
         [] => {}
         [only] => calls.push(format!(".http({only})")),
         [first, second, ..] => calls.push(format!(".http({first}.merge({second}))")),
     }
+
     // As rustfmt breaks lines.
     let [settings, calls] = [settings, calls].map(|calls| match &calls[..] {
         [only] => only.clone(),

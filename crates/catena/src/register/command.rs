@@ -46,6 +46,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
     let mut settings = options.settings()?;
     let store = Arc::new(settings.store.connect()?);
     catena_telemetry::log::init(&settings.log)?;
+
     let registry = Registry::new(store.clone(), settings.registry.clone())?;
     let mut signals = StopRequests::listen()?;
     let relay = start_relay(store.clone(), &registry, &settings).await?;
@@ -56,6 +57,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
             registry.clone(),
             &settings.registry.namespace,
         );
+
         let start = Sidecar::start(
             &mesh.token_file,
             plane,
@@ -68,6 +70,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
         }
     }
     settings.health.certificate = sidecar.as_ref().and_then(Sidecar::certificate);
+
     let start = |(name, arguments)| {
         let mut command = Command::new(name);
         if let Some(relay) = &relay {
@@ -80,6 +83,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
         }
         Program::start(command.args(arguments), settings.stop_timeout)
     };
+
     let mut program = settings.command.split_first().map(start).transpose()?;
     let mut registration = None;
     let end = tokio::select! {
@@ -90,6 +94,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
         () = renewed(&*store, &settings) => End::CertificatesRenewed,
         () = bypassed(&settings) => End::Bypass,
     };
+
     let shutdown = async {
         if let (Some(registration), End::Signal | End::CertificatesRenewed) = (&registration, end) {
             tokio::select! {
@@ -97,8 +102,10 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
                 () = exited(program.as_mut()) => {}
             }
         }
+
         deregister(&registry).await;
         let code = stop(program.as_mut(), end).await;
+
         // The program may call other services until it has exited.
         if let Some(sidecar) = sidecar {
             sidecar.stop().await;
@@ -109,6 +116,7 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
             End::EnvoyExited | End::Bypass => Ok(ExitCode::FAILURE),
         }
     };
+
     tokio::select! {
         code = shutdown => code,
         // A further signal skips the orderly shutdown. The registration expires with its lease.
@@ -169,6 +177,7 @@ async fn log_store_failures(registration: &Registration, store: &RemoteStore) {
             | RegistrationState::Draining
             | RegistrationState::Deregistered => None,
         };
+
         if let (Some(error), false) = (&error, was_failing) {
             let remedy = match error.to_string().contains(PERMISSION_DENIED) {
                 true => "give the service its rights with `catena ctl grant`",
@@ -178,6 +187,7 @@ async fn log_store_failures(registration: &Registration, store: &RemoteStore) {
             };
             tracing::warn!(%error, endpoints = %store, "not registered, trying again; {remedy}");
         }
+
         was_failing = error.is_some();
         if states.changed().await.is_err() {
             return;

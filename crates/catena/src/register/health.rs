@@ -106,9 +106,11 @@ impl HealthCheck {
                     }
                 }
             }
+
             if status != before {
                 set_status(registration, status).await;
             }
+
             sleep(match status {
                 Status::Starting => self.interval.min(STARTING_INTERVAL),
                 Status::Up | Status::Down | Status::Draining => self.interval,
@@ -164,6 +166,7 @@ impl HealthCheck {
         let mut client = HealthClient::new(channel);
         let mut request = tonic::Request::new(HealthCheckRequest::default());
         *request.metadata_mut() = MetadataMap::from_headers(unsampled_headers().collect());
+
         let status = match client.check(request).await {
             Ok(response) => response.into_inner().status(),
             // The server runs, but has no health service, or protects it like all other methods.
@@ -183,6 +186,7 @@ impl HealthCheck {
                 None => bail!("the gRPC health check failed: {}", error.message()),
             },
         };
+
         ensure!(
             status == ServingStatus::Serving,
             "the gRPC health check returned {}",

@@ -60,6 +60,7 @@ impl MeshFlags {
             ("--envoy", self.envoy.as_ref()),
             ("--envoy-admin-port", self.envoy_admin_port.as_ref()),
         ];
+
         let sidecar = parse("--sidecar", self.sidecar.as_deref(), sidecar)?;
         let mut of_envoy = of_envoy.iter();
         let given_flag = of_envoy.find(|(_, value)| given(value.map(String::as_str)).is_some());
@@ -70,11 +71,13 @@ impl MeshFlags {
             !self.allow_bypass || sidecar.flatten().is_some(),
             "--allow-bypass has no effect without Envoy: set --sidecar IP:PORT"
         );
+
         let (token_file, listen) = match (given(self.mesh_token.as_deref()), sidecar) {
             (None, None) => return Ok(None),
             (Some(file), Some(listen)) => (PathBuf::from(file), listen),
             _ => bail!("--mesh-token and --sidecar belong together: set both, or neither"),
         };
+
         let Some(listen) = listen else {
             return Ok(Some(MeshSettings {
                 token_file,
@@ -83,6 +86,7 @@ impl MeshFlags {
                 private_port: None,
             }));
         };
+
         let program = given(self.envoy.as_deref()).unwrap_or("envoy");
         let admin_port = parse("--envoy-admin-port", self.envoy_admin_port.as_deref(), port)?;
         let envoy = EnvoyOptions {
@@ -97,15 +101,18 @@ impl MeshFlags {
             admin_port: admin_port.unwrap_or(0),
             calls: parse("--calls", Some(&calls), called_services)?.unwrap_or_default(),
         };
+
         ensure!(
             listen.port() != url.port,
             "--sidecar and --url need different ports"
         );
+
         let host = match listen.ip() {
             ip if ip.is_unspecified() => default_route_address()
                 .context("cannot detect the address of this machine: name it in --sidecar")?,
             ip => ip.to_string(),
         };
+
         Ok(Some(MeshSettings {
             token_file,
             envoy: Some(envoy),

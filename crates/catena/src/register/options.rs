@@ -163,11 +163,13 @@ impl Options {
         let mut registry = RegistryOptions::default();
         let namespace = parse("--namespace", self.store.namespace.as_deref(), name)?;
         registry.namespace = namespace.unwrap_or(registry.namespace);
+
         let drain_delay = parse("--drain-delay", self.drain_delay.as_deref(), time)?;
         let stop_timeout = parse("--stop-timeout", self.stop_timeout.as_deref(), time)?;
         let format = parse("--log-format", self.log_format.as_deref(), log_format)?;
         let endpoints = self.store.endpoints.join(",");
         let endpoints = given(Some(&endpoints)).unwrap_or(DEFAULT_ENDPOINT);
+
         let mesh = self.mesh.settings(&endpoint)?;
         let holder = || {
             catena_renewal::Holder::new(self.renew.clone(), self.store.tls.cacert.clone().into())
@@ -198,12 +200,15 @@ impl Options {
         let service = ServiceName::new(&self.name)?;
         let mut instance = Instance::new(service, &id, vec![endpoint.clone()]);
         instance.status = Status::Starting;
+
         let version = given(self.service_version.as_deref());
         instance.version = version.unwrap_or_default().to_owned();
+
         let labels = parse("--labels", Some(&self.labels.join(",")), |text| {
             module::parse::labels(text).map_err(anyhow::Error::msg)
         })?;
         instance.metadata = labels.unwrap_or_default();
+
         let weight = parse("--weight", self.weight.as_deref(), weight)?;
         instance.weight = weight.unwrap_or(WEIGHT_DEFAULT);
         instance.zone = given(self.zone.as_deref()).map(str::to_owned);
@@ -226,6 +231,7 @@ impl Options {
         let method = parse("--health", self.health.as_deref(), method)?;
         let text = self.health_interval.as_deref();
         let interval = parse("--health-interval", text, interval)?;
+
         let roots = parse("--services-ca", self.services_ca.as_deref(), roots)?;
         let files = [&self.services_cert, &self.services_key].map(|it| given(it.as_deref()));
         let identity = match files {
@@ -236,6 +242,7 @@ impl Options {
             [None, None] => None,
             _ => bail!("--services-cert and --services-key belong together"),
         };
+
         Ok(HealthCheck {
             method: method.unwrap_or_else(|| Method::default_for(endpoint.scheme)),
             endpoint,

@@ -48,10 +48,12 @@ pub(crate) const NOT_READY: &str = "STATUS=not ready: ";
 pub(crate) fn main(options: &RunOptions) -> Result<ExitCode> {
     let settings = read_values(options)?.settings()?;
     settings.create_state_dir()?;
+
     let log_level = match &settings.store {
         StoreSettings::Embedded(member) => crate::server::init_log(member)?,
         StoreSettings::Remote(_) => log::init(&settings.log)?,
     };
+
     // `catena up` finds the last error of a process in JSON or in plain text.
     let is_plain = std::io::stderr().is_terminal()
         || (StopRequests::is_supervised() && matches!(settings.log.format, Format::Console));
@@ -99,10 +101,12 @@ pub(crate) async fn serve(
         ..
     } = process;
     let mut cause = wait_for_stop(&store, services.app().health(), requests, ready).await;
+
     // Otherwise it would report a member that has stopped as a lost majority.
     drop(store_watcher);
     tracing::info!("shutting down");
     notify::send_state(notify::STOPPING);
+
     let mut shutdown = pin!(services.shut_down());
     loop {
         tokio::select! {
@@ -115,9 +119,11 @@ pub(crate) async fn serve(
             },
         }
     }
+
     if let StopCause::Requested(StopRequest::Drain) = cause {
         cause = keep_member_running(&store, requests).await;
     }
+
     tokio::select! {
         () = store.stop() => {}
         second = requests.next() => second.end_process(),
@@ -191,6 +197,7 @@ async fn wait_for_stop(
             let _late = timeout(READINESS_TIMEOUT, passed).await.is_err();
         }
     };
+
     tokio::select! {
         () = started => {}
         ended = store.member_stopped() => return StopCause::MemberStopped(ended),

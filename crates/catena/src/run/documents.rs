@@ -31,6 +31,7 @@ pub(super) async fn read<T: Send + Sync + 'static>(
     let Some((layers, parser)) = Documents::source(module, &settings.values, read_tables) else {
         return Ok(None);
     };
+
     let (store, kv) = Store::open_running(&settings.store, command).await?;
     let (name, namespace) = (module.name(), settings.values.text("namespace"));
     let stored = StoreOptions::new(kv, namespace, name, "nobody")
@@ -42,6 +43,7 @@ pub(super) async fn read<T: Send + Sync + 'static>(
         keys: settings.app.keyring().clone(),
         ..layers
     });
+
     let config = config.await?;
     let documents = config.watch_with(parser)?.load();
     let status = config.status().borrow().clone();
@@ -51,6 +53,7 @@ pub(super) async fn read<T: Send + Sync + 'static>(
             "the store at {address} does not answer ({error}): start it, or set its address with --endpoints"
         );
     }
+
     let mut rejected = Vec::new();
     for ((layer, document), state) in status.report {
         if let Outcome::Rejected(error) = state.outcome
@@ -63,6 +66,7 @@ pub(super) async fn read<T: Send + Sync + 'static>(
             rejected.push(catena_text::printable(&line).into_owned());
         }
     }
+
     Ok(Some(StoredDocuments {
         config,
         documents,

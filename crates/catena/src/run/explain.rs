@@ -37,6 +37,7 @@ pub(crate) fn main(config: &ConfigCommand) -> Result<ExitCode> {
     let ConfigCommand::Explain { options, live } = config;
     let mut values = read_values(options)?;
     let (mut rows, mut notes) = (values.explain(), Vec::new());
+
     // Without a service, only the table was requested, and the settings of all services are
     // checked.
     if *live || options.services_or_file.is_empty() {
@@ -46,9 +47,11 @@ pub(crate) fn main(config: &ConfigCommand) -> Result<ExitCode> {
         notes = apply_documents(&values.settings()?, &mut rows)?;
     }
     crate::print(table(&with_titles(rows)).trim_end());
+
     for note in notes {
         crate::print(&note);
     }
+
     let settings = values.settings()?;
     for warning in settings.values.warnings() {
         crate::print_to_stderr(format_args!("warning: {warning}"));
@@ -91,9 +94,11 @@ async fn apply_documents(settings: &RunSettings, rows: &mut [[String; 3]]) -> Re
             ));
             continue;
         };
+
         notes.extend(stored.rejected);
         let is_most_verbose = log_level < Some(stored.documents.log_level);
         log_level = log_level.max(Some(stored.documents.log_level));
+
         for (setting, row) in settings.values.iter().zip(&mut *rows) {
             let applies = match setting.name.split_once('.') {
                 Some((table, _)) => table == name,
@@ -128,11 +133,13 @@ pub(crate) fn server(arguments: &[String]) -> Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
     };
+
     let rows = flags::all().filter(|flag| flag.is_current()).map(|flag| {
         let origin = values.origin(flag.name).unwrap_or("default");
         [flag.name, values.text(flag.name), origin].map(str::to_owned)
     });
     crate::print(table(&with_titles(rows.collect())).trim_end());
+
     let settings = config::settings_from_values(values).map_err(|error| anyhow!("{error}"))?;
     check_member(&settings.server)?;
     Ok(ExitCode::SUCCESS)

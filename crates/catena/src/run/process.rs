@@ -33,10 +33,12 @@ impl Process {
     pub(crate) async fn start(settings: RunSettings, log_level: LevelControl) -> Result<Self> {
         // Servers derive their limit of connections from it.
         catena_server::raise_descriptor_limit();
+
         let (mut store, kv) = Store::open(settings.store).await?;
         if let (Store::Embedded { member, .. }, true) = (&mut store, settings.enables_store_auth) {
             member.enable_auth(None);
         }
+
         let app = match App::with_store(kv, settings.app.embedded_store(store.is_embedded())) {
             Ok(app) => app,
             Err(error) => {
@@ -44,12 +46,14 @@ impl Process {
                 return Err(error.into());
             }
         };
+
         let (registry, address, is_embedded) =
             (app.registry(), store.address(), store.is_embedded());
         let watch = || {
             let watcher = watch_store(registry.clone(), address.clone(), is_embedded);
             AbortOnDropHandle::new(spawn(watcher))
         };
+
         let has = |name: &str| settings.services.iter().any(|it| it.name() == name);
         let metrics = has("collector").then(|| app.metrics());
         let (states, health) = tokio::sync::watch::channel(StoreState::default());
@@ -68,10 +72,12 @@ impl Process {
             store_watcher: (!is_embedded).then(watch),
             _store_health: store_health,
         };
+
         process.store.pass_to(&process.services);
         process.services.pass(health);
         let declared_checks = modules::declared_checks(process.services.app());
         process.services.pass(declared_checks);
+
         for module in settings.services {
             match process.services.start(module).await {
                 Ok(url) => {
@@ -87,6 +93,7 @@ impl Process {
                 }
             }
         }
+
         // A member that has failed in the meantime reports the real cause itself.
         if is_embedded && !process.store.has_stopped() {
             process.store_watcher = Some(watch());
@@ -103,11 +110,13 @@ async fn watch_store(registry: Registry, address: String, is_embedded: bool) {
         }
         false => "If it is not running, start it, or set its address with --endpoints",
     };
+
     let wait_for = async |is_up: bool| {
         while registry.is_store_up() != is_up {
             tokio::time::sleep(STORE_CHECK_INTERVAL).await;
         }
     };
+
     loop {
         wait_for(false).await;
         crate::print(&format!(

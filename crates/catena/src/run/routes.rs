@@ -93,6 +93,7 @@ fn print_route(
     if settings.values.text("gateway.nacos") == "true" {
         served.push(Group::Nacos);
     }
+
     let route = routes.find(&request);
     let route = route.filter(|route| !route.yields(&request, &served, auth.as_ref()));
     let (method, path) = (request.method().as_str(), request.uri().path());
@@ -104,6 +105,7 @@ fn print_route(
         None if routes.hides_built_in(&request, &served) => Vec::new(),
         None => built_in(unused).filter(applies).collect(),
     };
+
     let Some([.., target, _]) = rows.first().cloned() else {
         crate::print(&format!("no route for {method} {path}"));
         if !request.headers().contains_key("host")
@@ -114,12 +116,14 @@ fn print_route(
         return Ok(());
     };
     crate::print(table(&with_titles(rows)).trim_end());
+
     let Some(auth) = auth else {
         crate::print_to_stderr(
             "Who may call it: anyone, unless the gateways have --auth; if so, give this command the same flag",
         );
         return Ok(());
     };
+
     let is_annotated = route.is_none() && target != BUILT_IN;
     let grpc_method = target.rsplit(' ').next().filter(|_| is_annotated);
     if request.uri().host().is_none() && !request.headers().contains_key("host") {
@@ -127,6 +131,7 @@ fn print_route(
             "this is for {method} without a host; other routes and rules can apply with --method and --host"
         ));
     }
+
     let required = explain_access(request, route, grpc_method, &auth)?;
     crate::print(&format!("\nWho may call it: {required}"));
     Ok(())
@@ -150,6 +155,7 @@ async fn read_auth(settings: &RunSettings) -> Result<Option<AuthSettings>> {
         }
         return Ok(stored);
     };
+
     let auth = source.read(kv, namespace, keys).await;
     auth.map(Some)
         .context("cannot read the settings for authentication")
@@ -243,6 +249,7 @@ fn built_in(unused: &[&str]) -> impl Iterator<Item = [String; 6]> {
                 [&*method, "*", &path, "", &target, ""].map(str::to_owned)
             })
     });
+
     // The paths of `user` and `chat` begin with their names.
     let own = TABLE
         .iter()

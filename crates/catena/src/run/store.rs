@@ -36,6 +36,7 @@ impl Store {
             StoreSettings::Embedded(mut settings) => {
                 let discovered = server::discover_members(&mut settings).await;
                 discovered.map_err(|error| anyhow!(error))?;
+
                 let config = Box::new(settings.server.clone());
                 let tls = Box::new(settings.tls.clone());
                 let wal_dir = settings.options.recovery.wal_dir.clone();
@@ -46,6 +47,7 @@ impl Store {
                         if !has_compaction_flags {
                             member.compact_near_quota();
                         }
+
                         let (kv, member) = (member.kv(), Box::new(member));
                         Ok((
                             Self::Embedded {
@@ -143,6 +145,7 @@ impl Store {
         else {
             return std::future::pending().await;
         };
+
         match member.stopped().await {
             StopReason::Asked => Ok(()),
             reason @ StopReason::Removed => {

@@ -62,6 +62,7 @@ pub(crate) async fn run(options: &Options) -> Result<ExitCode> {
         .map(|it| it.state)
         .max()
         .unwrap_or(State::Unknown);
+
     crate::print(&match options.json {
         true => format!(
             "{:#}",
@@ -80,6 +81,7 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
     parse::namespace(namespace).map_err(anyhow::Error::msg)?;
     let endpoints = given_or(&options.endpoints, DEFAULT_ENDPOINT);
     let store = RemoteStore::new(endpoints, options.tls.clone())?;
+
     let limits = catena_client::Options {
         connect_timeout: CONNECT_TIMEOUT,
         ..Default::default()
@@ -90,15 +92,18 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
     let client = client
         .connect()
         .with_context(|| format!("--endpoints {store}"))?;
+
     let authority = trim(options.services_ca.as_deref().unwrap_or_default());
     let settings = Settings::new("catena")
         .namespace(namespace)
         .services_ca(authority);
+
     let deadline = Instant::now() + TIME_LIMIT;
     let mut probe = RemoteProbe::new(store.clone(), client.clone());
     let state = AbortOnDropHandle::new(spawn(async move { probe.read(TIME_LIMIT).await }));
     let member = first_with_quorum(&store).await.unwrap_or(client);
     let app = App::with_store(Arc::new(member), settings)?;
+
     let of_store = async {
         let mut checks = state.await.unwrap_or_default().checks(now_ms());
         let file = options.tls.cert.as_str();
@@ -106,6 +111,7 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
         checks.extend(expiry.map(|end| Check::certificate((file, ""), end as f64, now_ms())));
         checks
     };
+
     let left = deadline.saturating_duration_since(Instant::now());
     let declared = crate::modules::declared_checks(&app);
     Ok(health::list(&app, &Client::new(&app), &declared, of_store, left).await)
@@ -146,6 +152,7 @@ fn render(checks: &[Check]) -> String {
         };
         [state, check.name, &check.subject, &check.detail].map(str::to_owned)
     };
+
     let mut text = table(&Vec::from_iter(checks.iter().map(row)));
     for (at, check) in checks
         .iter()

@@ -36,6 +36,7 @@ pub(crate) fn probe(
                 member_state(&member, None, contact)
             }
         }));
+
         let state = async move {
             let quorum = read_quorum(&*kv, has_leader, deadline);
             let (quorum, members) = tokio::join!(quorum, join_all(asked));

@@ -172,10 +172,12 @@ async fn ask_by_grpc(
         Ok(Err(error)) if error.code() != tonic::Code::Unavailable => None,
         _ => return (None, Quorum::Lost, Vec::new()),
     };
+
     let request = pb::MemberListRequest::default();
     let list = client.call(Retry::Always, request, |channel, request| async {
         ClusterClient::new(channel).member_list(request).await
     });
+
     let has_leader = status.as_ref().is_none_or(|status| status.leader != 0);
     let (quorum, list) = tokio::join!(
         read_quorum(client, has_leader, deadline),

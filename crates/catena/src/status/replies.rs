@@ -137,6 +137,7 @@ pub(super) fn with_status(answer: Answer, status: &pb::StatusResponse) -> Answer
             .iter()
             .filter(move |error| error.contains(kind))
     };
+
     let own = format!("memberID:{} ", id.unwrap_or_default());
     Answer {
         id,

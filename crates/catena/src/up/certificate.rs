@@ -161,6 +161,7 @@ mod tests {
             certificate.prepare().unwrap();
             certificate
         });
+
         for path in [
             DevelopmentCertificate::ca,
             DevelopmentCertificate::certificate,

@@ -101,9 +101,11 @@ async fn run(plan: Plan) -> Result<ExitCode> {
     let (events, mut received) = mpsc::channel(EVENTS_QUEUED_MAX);
     let (stop, stop_receiver) = watch::channel(StopLevel::KeepRunning);
     crate::print(&report::starting(&plan));
+
     for note in &plan.service_ports.notes {
         crate::print(note);
     }
+
     let mut supervisors = tokio::task::JoinSet::new();
     let processes = plan.processes();
     for process in &processes {
@@ -116,6 +118,7 @@ async fn run(plan: Plan) -> Result<ExitCode> {
         )?;
         supervisors.spawn(supervisor.run().boxed());
     }
+
     drop(events);
     let mut waiting_for: Vec<&str> = processes
         .iter()
@@ -123,6 +126,7 @@ async fn run(plan: Plan) -> Result<ExitCode> {
         .collect();
     let mut failed = FailedStarts::new(&processes);
     let mut removed: Vec<String> = Vec::new();
+
     // Processes whose services are still shutting down, and the time limit for that.
     let mut draining: Vec<&str> = Vec::new();
     let mut drain_deadline = None;
@@ -131,6 +135,7 @@ async fn run(plan: Plan) -> Result<ExitCode> {
         if level == StopLevel::Drain && draining.is_empty() {
             stop.send_replace(StopLevel::Stop);
         }
+
         tokio::select! {
             event = received.recv() => match event {
                 Some(event) => {
@@ -174,9 +179,11 @@ async fn run(plan: Plan) -> Result<ExitCode> {
             }
         }
     }
+
     while let Some(result) = supervisors.join_next().await {
         result.context("the supervisor of a process panicked")?;
     }
+
     crate::print(&report::stopped(&plan));
     ensure!(
         !failed.have_reached(1),

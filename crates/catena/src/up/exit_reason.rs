@@ -56,9 +56,11 @@ pub(super) fn read(log: &Path, from: u64, status: ExitStatus) -> ExitReason {
         // A member that exits with success without being asked to was removed from its cluster.
         return ExitReason::Removed("it was removed from the cluster".to_owned());
     }
+
     let Some(error) = tail(log, from).ok().and_then(|tail| last_error(&tail)) else {
         return ExitReason::Unknown;
     };
+
     let (error, has_advice) = match error.split_once(REJOIN_ADVICE) {
         Some((error, _advice)) => (error.trim_end_matches(": "), true),
         None => (&error[..], false),
@@ -90,11 +92,13 @@ fn last_error(tail: &str) -> Option<String> {
         if let Some(error) = line.strip_prefix(PLAIN_ERROR) {
             return Some(error.to_owned());
         }
+
         let line: Value = serde_json::from_str(line).ok()?;
         let text = |name: &str| line.get(name).and_then(Value::as_str);
         if !ERROR_LEVELS.contains(&text("level")?) {
             return None;
         }
+
         let message = text("msg")?;
         let reason = CAUSE_FIELDS.into_iter().find_map(text);
         let parts = [Some(message), reason, text(ADVICE_FIELD)];

@@ -72,6 +72,7 @@ impl Plan {
             StoreKind::External(_) => None,
             StoreKind::Catena | StoreKind::Etcd(_) => read_member_count(&data_dir)?,
         };
+
         let count = match (existing, options.members) {
             (Some(existing), Some(requested)) if existing != requested => bail!(
                 "{} holds a cluster of {existing} members: leave out --members, or choose another --data-dir for a cluster of {requested}",
@@ -80,6 +81,7 @@ impl Plan {
             (Some(existing), _) => existing,
             (None, requested) => requested.unwrap_or(DEFAULT_MEMBERS),
         };
+
         let store_tls = match store {
             StoreKind::Catena => StoreTls::plan(&data_dir, options.store_tls, existing.is_some())?,
             StoreKind::Etcd(_) | StoreKind::External(_) => None,
@@ -91,6 +93,7 @@ impl Plan {
             }
         };
         check_first_port(&members, &data_dir)?;
+
         let (services, service_ports) = services(options, &members, count, &data_dir)?;
         Ok(Self {
             data_dir,
@@ -123,6 +126,7 @@ impl Plan {
             .enumerate()
             .map(|(index, member)| self.member_process(member, self.services.get(index)))
             .collect();
+
         if self.store != StoreKind::Catena {
             let endpoints = self.endpoints();
             processes.extend(self.services.iter().map(|services| {
@@ -151,6 +155,7 @@ impl Plan {
             }
             (StoreKind::Catena | StoreKind::External(_), None) => (None, vec!["server".to_owned()]),
         };
+
         args.extend(member.flags.iter().cloned());
         ProcessSpec {
             name: member.name.clone(),
@@ -171,12 +176,14 @@ impl Plan {
         let flags = flags.fold("--first-port".to_owned(), |flags, flag| {
             format!("{flags}, --{}", flag.name)
         });
+
         let shared = shared_ports(&ports);
         ensure!(
             shared.is_empty(),
             "nothing was started:\n  {}\nChoose other ports with {flags}.",
             shared.join("\n  ")
         );
+
         let mut unavailable = Vec::new();
         for (address, usage) in ports {
             let port = address.port;
@@ -187,6 +194,7 @@ impl Plan {
                 });
             }
         }
+
         ensure!(
             unavailable.is_empty(),
             "nothing was started:\n  {}\nStop the programs that use these ports (perhaps another `catena up`, or etcd), or choose other ports with {flags}.",
@@ -208,6 +216,7 @@ impl Plan {
                 (local(member.peer_port), format!("{name}, peers")),
             ]
         });
+
         let services = self
             .services
             .iter()
@@ -221,6 +230,7 @@ impl Plan {
                     .addresses
                     .iter()
                     .zip(modules::started(&services.values));
+
                 let nacos = services.nacos_addresses().into_iter();
                 let nacos =
                     nacos.map(move |address| (address, format!("{name}, --gateway-nacos-listen")));
@@ -241,6 +251,7 @@ impl Plan {
     pub(super) fn prepare(&self) -> Result<()> {
         let dir = self.data_dir.display();
         fs::create_dir_all(&self.data_dir).with_context(|| format!("cannot create {dir}"))?;
+
         // First, because a cluster without these files counts as one without TLS.
         if let Some(tls) = &self.store_tls {
             tls.prepare(&self.endpoints())?;
@@ -250,6 +261,7 @@ impl Plan {
             fs::write(self.data_dir.join(MEMBER_COUNT_FILE), count)
                 .with_context(|| format!("cannot write to {dir}"))?;
         }
+
         if let Some(first) = self.members.first()
             && !self.members.iter().any(MemberSpec::has_data)
         {
@@ -261,6 +273,7 @@ impl Plan {
                 created.with_context(|| format!("cannot create {}", data_dir.display()))?;
             }
         }
+
         // All gateways have the same certificate.
         let mut services = self.services.iter();
         if let Some(certificate) = services.find_map(|services| services.certificate.as_ref()) {
@@ -342,6 +355,7 @@ fn members(
             flags: Vec::new(),
         })
         .collect();
+
     let cluster: Vec<String> = members
         .iter()
         .map(|member| format!("{}={}", member.name, member.peer_url()))
@@ -389,6 +403,7 @@ fn services(
         (false, false) => (Mode::Up, count),
     };
     let values = options.services.values(mode, data_dir)?;
+
     let store_ports = members
         .iter()
         .flat_map(|member| [member.client_port, member.peer_port]);
@@ -406,6 +421,7 @@ fn parse_store(text: &str) -> Result<StoreKind> {
     if path.is_file() {
         return Ok(StoreKind::Etcd(path.to_owned()));
     }
+
     let named = |dir: PathBuf| Some(dir.join(text)).filter(|path| path.is_file());
     if !text.contains(['/', ':'])
         && let Some(found) =
@@ -413,6 +429,7 @@ fn parse_store(text: &str) -> Result<StoreKind> {
     {
         return Ok(StoreKind::Etcd(found));
     }
+
     let urls = syntax::parse_urls(text).map_err(|error| {
         anyhow!(
             "--etcd {}: found no such program, and cannot use it as a list of endpoints without users, such as http://127.0.0.1:2379: {error}",

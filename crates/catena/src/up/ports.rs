@@ -32,6 +32,7 @@ pub(super) fn member_ports(first: u16, count: u8) -> Result<(Vec<u16>, Option<St
         .clone()
         .filter_map(|offset| port(first, offset))
         .count();
+
     let ports: Vec<u16> = usual
         .chain(std::iter::once(PORT_STEP))
         .chain(adjacent)
@@ -42,6 +43,7 @@ pub(super) fn member_ports(first: u16, count: u8) -> Result<(Vec<u16>, Option<St
         ports.len() == usize::from(count),
         "--first-port {first} leaves no room for {count} members"
     );
+
     let unusual: Vec<String> = ports.iter().skip(usual_count).map(u16::to_string).collect();
     let note = (!unusual.is_empty()).then(|| {
         format!(
@@ -64,6 +66,7 @@ pub(super) fn original_first_port(data_dir: &Path, log: &Path) -> Option<u16> {
     if let Ok(text) = fs::read_to_string(data_dir.join(FIRST_PORT_FILE)) {
         return text.trim().parse().ok();
     }
+
     let lines = BufReader::new(File::open(log).ok()?)
         .lines()
         .map_while(Result::ok);

@@ -17,10 +17,12 @@ pub(super) fn starting(plan: &Plan) -> String {
     if let StoreKind::External(endpoints) = &plan.store {
         return format!("starting services on the store at {endpoints}, data and logs in {dir}");
     }
+
     let action = match plan.is_existing {
         true => "restarting the cluster of",
         false => "starting a new cluster of",
     };
+
     let members = match plan.members.len() {
         1 => "1 member".to_owned(),
         count => format!("{count} members"),
@@ -116,6 +118,7 @@ pub(super) fn ready(plan: &Plan, removed: &[String]) -> String {
         (true, StoreKind::Etcd(_) | StoreKind::External(_)) => "All processes",
         (false, _) => "The other members",
     };
+
     let endpoints = match &plan.store {
         StoreKind::External(endpoints) => endpoints.clone(),
         StoreKind::Catena | StoreKind::Etcd(_) => endpoints(members.iter().copied()),
@@ -126,10 +129,12 @@ pub(super) fn ready(plan: &Plan, removed: &[String]) -> String {
         format!("etcdctl --endpoints={endpoints} get greeting"),
         format!("etcdctl --endpoints={endpoints} endpoint status -w table"),
     ]);
+
     let examples = match running_services(plan, removed).next() {
         Some(services) => examples(services, endpoints, commands),
         None => format!("  {}\n", commands.join("\n  ")),
     };
+
     let started = started(plan);
     let others = started.iter().filter(|module| !has_column(**module));
     let others: Vec<&str> = others.map(|module| module.registered_name()).collect();
@@ -140,6 +145,7 @@ pub(super) fn ready(plan: &Plan, removed: &[String]) -> String {
             others.join(", ")
         ),
     };
+
     format!(
         "\n{}{others}\n{subject} are ready. Try:\n\n{examples}\nCtrl-C stops {}; run the same command to start again with the same data.",
         run::report::table(&rows(plan, &members, removed)),
@@ -202,15 +208,18 @@ fn rows(plan: &Plan, members: &[&MemberSpec], removed: &[String]) -> Vec<Vec<Str
             .enumerate()
             .filter(|(_, module)| has_column(**module))
     };
+
     let none = || "-".to_owned();
     let row = |first: [String; 3], services: Option<&ServiceSpec>, log: &Path| {
         let urls = columns().map(|(index, _)| services.map_or_else(none, |own| own.url(index)));
         let cells = first.into_iter().chain(urls);
         cells.chain([log.display().to_string()]).collect()
     };
+
     let mut titles = ["PROCESS", "CLIENTS", "PEERS"].map(str::to_owned).to_vec();
     titles.extend(columns().map(|(_, module)| module.title().to_uppercase()));
     titles.push("LOG".to_owned());
+
     let mut rows = vec![titles];
     let mut services = running_services(plan, removed);
     for member in members {

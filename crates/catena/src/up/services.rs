@@ -28,10 +28,12 @@ pub(super) fn plan(
         if count > 1 {
             make_unique(&mut values, index)?;
         }
+
         check(values.clone(), certificate.is_some())?;
         if let Some(certificate) = certificate {
             use_certificate(&mut values, certificate)?;
         }
+
         Ok(ServiceSpec {
             addresses,
             certificate: certificate.cloned(),
@@ -67,6 +69,7 @@ fn make_unique(values: &mut Values, index: u8) -> Result<()> {
             "--gateway-nacos-listen",
         );
     }
+
     if let Some(first) = catena_gateway::redirect_address(values) {
         let own = Address::parse(&first)?.of_instance(index)?.to_string();
         values.set(
@@ -76,12 +79,14 @@ fn make_unique(values: &mut Values, index: u8) -> Result<()> {
             "--gateway-redirect-listen",
         );
     }
+
     let mut change = |name: &str, change: &dyn Fn(&str) -> Result<String>| -> Result<()> {
         if let Some(given) = values.given(name).filter(|it| !it.text.is_empty()).cloned() {
             values.set(name, &change(&given.text)?, Source::Flag, &given.origin);
         }
         Ok(())
     };
+
     for module in modules::local().iter().filter(|it| !it.is_entry_point()) {
         let table = module.name();
         change(&format!("{table}.id"), &|id| Ok(format!("{id}-{number}")))?;
@@ -89,6 +94,7 @@ fn make_unique(values: &mut Values, index: u8) -> Result<()> {
             Ok(Address::parse(first)?.of_instance(index)?.to_string())
         })?;
     }
+
     change("backup.dir", &|dir| Ok(format!("{dir}/{number}")))?;
     change("cache-file", &|file| {
         let file = Path::new(file);
@@ -118,6 +124,7 @@ fn use_certificate(values: &mut Values, certificate: &DevelopmentCertificate) ->
         ["127.0.0.1", "[::1]", "localhost"].contains(&gateway.client_host()),
         "--tls creates a certificate for localhost, but the gateway listens on {gateway}: use --gateway-tls-cert and --gateway-tls-key instead"
     );
+
     let mut settings = vec![
         (
             "gateway.tls-cert",
@@ -125,6 +132,7 @@ fn use_certificate(values: &mut Values, certificate: &DevelopmentCertificate) ->
         ),
         ("gateway.tls-key", certificate.key().display().to_string()),
     ];
+
     if values.given("console.gateway").is_none() {
         settings.extend([
             (
@@ -134,6 +142,7 @@ fn use_certificate(values: &mut Values, certificate: &DevelopmentCertificate) ->
             ("console.gateway-ca", certificate.ca().display().to_string()),
         ]);
     }
+
     for (name, text) in settings {
         if let Some(given) = values.given(name) {
             bail!(

@@ -58,6 +58,7 @@ impl StoreTls {
                 holders.iter().try_for_each(issue)
             })?;
         }
+
         // No ETCDCTL_ENDPOINTS: etcdctl would then refuse the flag --endpoints.
         let (endpoints, files) = (shell_quoted(endpoints), client_variables(&self.dir)?);
         let variables = format!("export CATENA_ENDPOINTS={endpoints}\n{files}");

@@ -163,9 +163,11 @@ impl Supervisor {
                             ExitReason::Removed(error) | ExitReason::Error(error) => Some(error),
                             ExitReason::Unknown => None,
                         };
+
                         if started.elapsed() >= HEALTHY_AFTER {
                             pause = RESTART_PAUSE_MIN;
                         }
+
                         ProcessEvent::Died {
                             name,
                             status,
@@ -181,6 +183,7 @@ impl Supervisor {
                     pause,
                 },
             };
+
             self.report(event).await;
             tokio::select! {
                 () = sleep(pause) => {}
@@ -209,6 +212,7 @@ impl Supervisor {
                 command.env_remove(variable);
             }
         }
+
         command
             .args(&self.process.args)
             .args(self.process.cluster_state())
@@ -219,6 +223,7 @@ impl Supervisor {
             .stderr(log)
             .process_group(0)
             .kill_on_drop(true);
+
         let _alone = SPAWNING.lock().unwrap_or_else(PoisonError::into_inner);
         let child = command.spawn().context("cannot start the process")?;
         Ok((child, log_from))
@@ -364,6 +369,7 @@ mod tests {
             member_dir: None,
             has_services: false,
         };
+
         let (events, _received) = mpsc::channel(1);
         let (_stop, stop) = watch::channel(StopLevel::KeepRunning);
         let supervisor = Supervisor::new(process, &path, events, stop).unwrap();
@@ -372,6 +378,7 @@ mod tests {
             let sent = earlier_run.send_to(notify::READY.as_bytes(), &path).await;
             sent.unwrap();
         }
+
         supervisor.socket.readable().await.unwrap();
         supervisor.discard_states();
         assert!(supervisor.socket.try_recv(&mut [0; 64]).is_err());

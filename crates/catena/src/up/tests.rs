@@ -111,12 +111,15 @@ fn only_a_member_that_has_lost_its_directory_joins() {
         plan.processes().iter().map(joins).collect::<Vec<bool>>()
     };
     assert_eq!(states(), [false; 3]);
+
     // The first start was interrupted when one member had created its data.
     fs::create_dir(path("infra1.etcd/member")).unwrap();
     assert_eq!(states(), [false; 3]);
+
     fs::remove_dir(path("infra2.etcd")).unwrap();
     fs::remove_dir(path("infra3.etcd")).unwrap();
     assert_eq!(states(), [false, true, true]);
+
     // Without any data, the members create a new cluster.
     fs::remove_dir_all(path("infra1.etcd")).unwrap();
     assert_eq!(states(), [false; 3]);
@@ -281,9 +284,11 @@ fn gateways_share_a_certificate() {
     let plan = Plan::new(&options).unwrap();
     plan.prepare().unwrap();
     assert_eq!(plan.services[1].gateway_url(), "https://localhost:8081");
+
     let file = |name: &str| dir.path().join("tls").join(name);
     let expected = format!("curl --cacert {}", file("ca.pem").display());
     assert_eq!(plan.services[1].curl(), expected);
+
     for process in plan.processes() {
         for (flag, name) in [("cert", "localhost.pem"), ("key", "localhost.key")] {
             assert!(file(name).is_file());
@@ -317,6 +322,7 @@ fn each_process_gets_its_own_address_id_and_cache_file() {
     ];
     let plan = Plan::new(&with_flags(dir.path(), &flags)).unwrap();
     assert_eq!(plan.services[1].url(1), "grpc://127.0.0.1:7001");
+
     let args = plan.services[1].args();
     for word in [
         "--user-listen=0.0.0.0:7001",

@@ -35,6 +35,7 @@ impl Address {
                 user: None,
             });
         }
+
         // Everything before the last `@` may be a part of a password, so errors do not show it.
         let shown = endpoint.rsplit_once('@').map(|(_, host)| host);
         let invalid = |reason: &str| invalid_endpoint(shown.unwrap_or(endpoint), reason);
@@ -48,6 +49,7 @@ impl Address {
                 ));
             }
         };
+
         let (user, host) = match rest.rsplit_once('@') {
             None => (None, rest),
             Some((login, host)) => {
@@ -60,6 +62,7 @@ impl Address {
                 (user, host)
             }
         };
+
         Ok(Self {
             tls,
             host: host.to_owned(),

@@ -133,12 +133,14 @@ impl RemoteBuilder {
         let Some(first) = addresses.first() else {
             return Err(invalid_endpoint("", "no endpoints given"));
         };
+
         let uses_tls = uses_tls(first, &self.tls);
         let differs = |address: &&Address| address.tls.is_some_and(|tls| tls != uses_tls);
         if let Some(other) = addresses.iter().find(differs) {
             let reason = "it has another scheme than the first endpoint, use http or https for all";
             return Err(invalid_endpoint(&other.host, reason));
         }
+
         let tls = match uses_tls {
             true => Some(TlsClient::new(self.tls)?),
             false => None,
@@ -151,6 +153,7 @@ impl RemoteBuilder {
             .iter()
             .map(connector)
             .collect::<Result<Vec<_>>>()?;
+
         let user = self
             .user
             .or_else(|| addresses.iter().find_map(|address| address.user.clone()));

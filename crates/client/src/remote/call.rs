@@ -62,6 +62,7 @@ where
         retry,
         count: 0,
     };
+
     loop {
         let (attempt, member, metadata) = call.begin_attempt().await?;
         let message = tonic::Request::from_parts(metadata, Extensions::new(), request.clone());
@@ -104,10 +105,12 @@ impl<'a> Call<'a> {
         let (endpoint, member) = self.endpoints.attempt();
         let mut head = tonic::Request::new(());
         head.set_timeout(self.deadline.saturating_duration_since(started));
+
         authenticate(&mut head, token.as_ref());
         if let Some(actor) = Actor::current() {
             actor.add_to(head.metadata_mut());
         }
+
         let attempt = RunningAttempt {
             endpoint,
             token,
@@ -123,11 +126,13 @@ impl<'a> Call<'a> {
         } else {
             failed.endpoint.keep_endpoint();
         }
+
         let is_retried =
             self.credentials.renew(&error, failed.token.as_ref()) || may_retry(self.retry, &error);
         if !is_retried || self.count >= ATTEMPTS_MAX {
             return Err(error);
         }
+
         if self.count.is_multiple_of(self.endpoints.majority()) {
             let pause = RETRY_PAUSE.mul_f64(rand::random_range(0.9..1.1));
             // If there may be no time for the pause and another attempt, return this error now. It
@@ -197,6 +202,7 @@ mod tests {
             (Retry::Always, errors::EMPTY_KEY.into(), false),
             (Retry::Always, Error::Deadline, false),
         ];
+
         for (retry, error, expected) in cases {
             assert_eq!(may_retry(retry, &error), expected, "{retry:?} {error:?}");
         }

@@ -61,9 +61,11 @@ impl Connector {
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
+
         // The addresses of a host share this time.
         tcp.set_connect_timeout(Some(options.connect_timeout));
         Ok(Self {
@@ -118,10 +120,12 @@ impl Connector {
         let Some(tls) = &self.tls else {
             return Ok(stream);
         };
+
         let stream = Box::new(tls.connect(&host, stream).await?);
         if stream.get_ref().1.protocol_version() != Some(ProtocolVersion::TLSv1_3) {
             return Ok(stream);
         }
+
         match preface::exchange(stream, self.timeout / 4).await {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) => Err(handshake_failure(&error, "the server").into()),
@@ -135,9 +139,11 @@ fn reason(error: &(dyn StdError + 'static)) -> String {
     while let Some(source) = cause.source() {
         cause = source;
     }
+
     let Some(error) = cause.downcast_ref::<io::Error>() else {
         return cause.to_string();
     };
+
     match error.kind() {
         io::ErrorKind::TimedOut => return TIMED_OUT.to_owned(),
         io::ErrorKind::UnexpectedEof => {
@@ -147,9 +153,11 @@ fn reason(error: &(dyn StdError + 'static)) -> String {
         }
         _ => {}
     }
+
     if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
         return tls_reason(error);
     }
+
     // The system's errors look like "Connection refused (os error 111)".
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();

@@ -172,6 +172,7 @@ fn authenticate<'a>(
                 client.authenticate(request).await
             },
         );
+
         match response.await {
             Ok(response) => parse_token(&response.token).map(Some),
             Err(error) if error.is(errors::AUTH_NOT_ENABLED) => Ok(None),

@@ -80,11 +80,13 @@ impl TlsClient {
                     .map_err(|error| invalid(format!("{error}; give a CA certificate")))?,
             ),
         };
+
         let client = Self {
             trust,
             identity: options.identity,
             server_name: options.server_name,
         };
+
         // Reports an invalid certificate before the first connection.
         client.config()?;
         Ok(client)
@@ -156,12 +158,14 @@ mod tests {
             new.cert
         };
         let first = renew();
+
         let [certificate, key] = files.clone();
         let options = TlsOptions {
             authorities: Some(first.pem().into()),
             identity: Some(Identity::Files { certificate, key }),
             ..TlsOptions::default()
         };
+
         let client = TlsClient::new(options).unwrap();
         let presented = || {
             let resolver = client.config().unwrap().client_auth_cert_resolver;
@@ -169,6 +173,7 @@ mod tests {
             found.unwrap().cert[0].clone()
         };
         assert_eq!(presented(), *first.der());
+
         let second = renew();
         assert_eq!(presented(), *second.der());
     }

@@ -113,18 +113,22 @@ impl WatchTask {
             if !self.is_resumable(&error) {
                 return send_end(&sender, error).await;
             }
+
             debug!(%error, next = self.cursor.next_revision, "watch interrupted, reconnecting");
             self.store.endpoints.fail_over(stream.index);
+
             // Without a pause, streams that always end at once would be opened in a busy loop.
             if opened_at.elapsed() >= STABLE_AFTER {
                 backoff.reset();
             }
+
             let pause = backoff.pause(&mut rand::rng());
             let reopen = async {
                 sleep(pause).await;
                 // Boxed, so that the task of each open watch stays small.
                 Box::pin(self.open_until(None)).await
             };
+
             let opened = tokio::select! {
                 opened = reopen => opened,
                 () = sender.closed() => return,
@@ -178,10 +182,12 @@ impl WatchTask {
             if !self.is_resumable(&error) {
                 return Err(error);
             }
+
             count += 1;
             if count % self.store.endpoints.majority() != 0 {
                 continue;
             }
+
             let pause = backoff.pause(&mut rand::rng());
             if deadline.is_some_and(|deadline| Instant::now() + pause >= deadline) {
                 return Err(error);
@@ -199,6 +205,7 @@ impl WatchTask {
             ..
         } = self.store.clone();
         let token = credentials.token(&endpoints, until).await?;
+
         let (attempt, member) = endpoints.attempt();
         let created = self.create(member.watch_connection(), attempt.index(), token.as_ref());
         let opened = timeout_at(until, created)
@@ -227,10 +234,12 @@ impl WatchTask {
             call::require_leader(&mut request);
         }
         call::authenticate(&mut request, token);
+
         let mut client =
             Grpc::new(Channel::clone(&connection)).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let ready = client.ready().await;
         ready.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
+
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
         let mut responses = client
             .streaming(request, path, WatchCodec)
@@ -241,6 +250,7 @@ impl WatchTask {
                 "stream ended before the watch was created".to_owned(),
             ));
         };
+
         let header = self.cursor.on_created(created)?;
         let stream = Stream {
             index,
@@ -339,10 +349,12 @@ impl Cursor {
                 events: Vec::new(),
             }));
         }
+
         self.fragments.extend(response.events);
         if response.fragment {
             return Ok(None);
         }
+
         let events = std::mem::take(&mut self.fragments);
         if let Some(kv) = events.last().and_then(Event::kv) {
             self.next_revision = kv.view().mod_revision + 1;

@@ -84,6 +84,7 @@ async fn unreachable_write_has_known_outcome() {
         request_timeout: Duration::from_millis(300),
         ..Options::default()
     };
+
     let endpoint = dead_endpoint();
     // With a user, the client first requests a token, and that request fails in the same way.
     let with_user = endpoint.replace("//", "//name:secret@");
@@ -126,6 +127,7 @@ async fn read_interrupted_by_a_crash_is_retried_elsewhere() {
         let remote = remote.clone();
         async move { get(&remote).await }
     });
+
     let [a, b] = members;
     let (first, second) = within(async {
         loop {
@@ -137,6 +139,7 @@ async fn read_interrupted_by_a_crash_is_retried_elsewhere() {
         }
     })
     .await;
+
     second.script.replies.lock().clear();
     drop(first);
     read.await.unwrap().unwrap();
@@ -165,6 +168,7 @@ async fn after_a_timeout_another_member_is_used() {
         request_timeout: Duration::from_secs(1),
         ..Options::default()
     };
+
     let remote = Remote::connect(&members.each_ref().map(Member::endpoint), options).unwrap();
     for _ in 0..2 {
         let error = put(&remote).await.unwrap_err();

@@ -83,12 +83,14 @@ impl Member {
     pub(crate) fn start_at(addr: SocketAddr, script: Arc<Script>) -> Self {
         let listener = TcpListener::bind(addr).unwrap();
         listener.set_nonblocking(true).unwrap();
+
         let addr = listener.local_addr().unwrap();
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()
             .unwrap();
+
         let service = Service(script.clone());
         let server = Server::builder()
             .max_concurrent_streams(STREAMS_MAX)
@@ -100,6 +102,7 @@ impl Member {
             let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
             server.serve_with_incoming(incoming).await.unwrap();
         });
+
         Self {
             addr,
             script,
@@ -304,6 +307,7 @@ impl Watch for Service {
                             script.received.lock().push(Received::Watch {
                                 start_revision: create.start_revision,
                             });
+
                             let steps = script.streams.lock().pop_front().unwrap_or_default();
                             for step in steps {
                                 let item = match step {
@@ -324,6 +328,7 @@ impl Watch for Service {
                     }
                 }
             };
+
             tokio::select! {
                 () = steps => {}
                 () = tx.closed() => {}

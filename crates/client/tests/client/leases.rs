@@ -42,6 +42,7 @@ async fn renewal_fails_over_before_the_lease_expires() {
         };
         within(keep_alive.state().wait_for(renewed)).await.unwrap();
     }
+
     // A busy machine may answer too late, and then gets another request.
     assert!(healthy.received().len() >= 4);
 }

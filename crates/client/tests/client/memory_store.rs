@@ -130,6 +130,7 @@ impl State {
                     || kv.create_revision <= request.max_create_revision
             })
             .collect();
+
         if request.sort_target() == range_request::SortTarget::Create {
             kvs.sort_by_key(|kv| kv.create_revision);
         }
@@ -139,6 +140,7 @@ impl State {
         if request.limit > 0 {
             kvs.truncate(request.limit as usize);
         }
+
         RangeResponse {
             header: self.header(),
             kvs: kvs.into_iter().map(KeyValueView::encode).collect(),
@@ -187,12 +189,14 @@ impl State {
         if let Some(error) = self.txn_errors.pop_front() {
             return Err(error);
         }
+
         let succeeded = request.compare.iter().all(|compare| self.compare(compare));
         let ops = if succeeded {
             request.success
         } else {
             request.failure
         };
+
         let revision = self.revision + 1;
         let mut responses = Vec::new();
         for op in ops {
@@ -214,6 +218,7 @@ impl State {
                 request_op::Request::RequestTxn(_) => unreachable!("no recipe nests"),
             });
         }
+
         Ok(TxnResponse {
             header: self.header(),
             succeeded,
@@ -311,6 +316,7 @@ impl Kv for MemoryStore {
             let ttl = state.leases.get(&lease).copied().unwrap_or(0);
             (state.renewals.pop_front(), ttl)
         };
+
         self.notify_waiters();
         match answer {
             Some(Some(error)) => Err(error),
@@ -341,6 +347,7 @@ impl Kv for MemoryStore {
             state.header().unwrap()
         };
         let (sender, watcher) = watch::channel(created);
+
         let (memory, mut changed) = (self.clone(), self.changed.subscribe());
         let mut next = request.start_revision.max(1);
         spawn(async move {
@@ -355,6 +362,7 @@ impl Kv for MemoryStore {
                     let events = events.map(|(_, event)| event.clone()).collect();
                     (state.header().unwrap(), events)
                 };
+
                 next = header.revision + 1;
                 if !events.is_empty()
                     && sender
@@ -364,6 +372,7 @@ impl Kv for MemoryStore {
                 {
                     return;
                 }
+
                 tokio::select! {
                     _changed_or_lagged = changed.recv() => {}
                     () = sender.closed() => return,

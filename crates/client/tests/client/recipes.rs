@@ -120,14 +120,17 @@ async fn lock_is_acquired_in_order() {
         .map(|session| Mutex::new(session.clone(), "m"));
     let held = first.lock().await.unwrap();
     assert_eq!(store.keys(), ["m/10"]);
+
     let second = spawn(async move { second.lock().await });
     within(store.until(|store| store.watches() == 1)).await;
     let third = spawn(async move { third.lock().await });
     within(store.until(|store| store.watches() == 2)).await;
+
     let revision = held.revision();
     held.unlock().await.unwrap();
     let held = within(second).await.unwrap().unwrap();
     assert!(held.revision() > revision);
+
     // The third waiter was not woken, because it watches the second one's key.
     assert_eq!(store.watches(), 2);
     assert!(!third.is_finished());
@@ -232,6 +235,7 @@ async fn waiter_whose_key_was_created_again_does_not_get_the_lock() {
         lease,
         ..request::put(key.clone(), "")
     };
+
     kv.delete_range(request::delete(key)).await.unwrap();
     kv.put(put).await.unwrap();
     mutex::unlock(kv.as_ref(), held.key).await.unwrap();
@@ -281,10 +285,12 @@ async fn leader_proclaims_and_resigns() {
     let kv = store.kv();
     let none = election::leader(kv.as_ref(), b"e").await.unwrap_err();
     assert!(none.is(errors::ELECTION_NO_LEADER));
+
     let leadership = election.campaign("a").await.unwrap();
     leadership.proclaim("b").await.unwrap();
     let leader = election::leader(kv.as_ref(), b"e").await.unwrap();
     assert_eq!(leader.kv.unwrap().value(), "b");
+
     let (name, key, rev) = ("e".into(), leadership.key().clone(), leadership.revision());
     leadership.resign().await.unwrap();
     let past = pb::LeaderKey {
@@ -293,6 +299,7 @@ async fn leader_proclaims_and_resigns() {
         rev,
         lease: 16,
     };
+
     let refused = election::proclaim(kv.as_ref(), &past, "c".into())
         .await
         .unwrap_err();
@@ -308,10 +315,12 @@ async fn campaign_again_proclaims_the_new_value() {
     let first = election::campaign(&kv, b"e", lease, "a".into())
         .await
         .unwrap();
+
     let again = election::campaign(&kv, b"e", lease, "b".into())
         .await
         .unwrap();
     assert_eq!(first.leader, again.leader);
+
     let leader = election::leader(kv.as_ref(), b"e")
         .await
         .unwrap()
@@ -332,23 +341,28 @@ async fn observer_sees_each_leader_and_value() {
         }
         seen
     });
+
     within(store.until(|store| store.watches() == 1)).await;
     let a = election::campaign(&kv, b"e", 0, "a".into()).await.unwrap();
     let a = a.leader.unwrap();
+
     within(store.until(|store| store.watches() == 2)).await;
     election::proclaim(kv.as_ref(), &a, "b".into())
         .await
         .unwrap();
+
     let next = spawn({
         let kv = kv.clone();
         async move { election::campaign(&kv, b"e", 0, "c".into()).await }
     });
     within(store.until(|store| store.keys().len() == 2)).await;
     election::resign(kv.as_ref(), &a).await.unwrap();
+
     let c = within(next).await.unwrap().unwrap().leader.unwrap();
     election::proclaim(kv.as_ref(), &c, "d".into())
         .await
         .unwrap();
+
     let seen = within(seen).await.unwrap();
     assert_eq!(
         (&seen[..2], &seen[3]),

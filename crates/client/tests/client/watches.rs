@@ -283,6 +283,7 @@ async fn slow_watchers_do_not_block_others() {
             ..events(&[6])
         })
     };
+
     let stream = || {
         let flood = (0..40).map(|_| big());
         std::iter::once(created(5)).chain(flood).collect()
@@ -291,6 +292,7 @@ async fn slow_watchers_do_not_block_others() {
     let remote = Remote::connect(&[member.endpoint()], Options::default()).unwrap();
     let watch = || within(remote.watch(request::watch("k")));
     let _stuck = [watch().await.unwrap(), watch().await.unwrap()];
+
     // Per stream: the confirmation, the responses in the watcher's queue, and some that fill the
     // stream's window.
     member.wait_for_steps(2 * (1 + 16 + 3)).await;

@@ -24,6 +24,7 @@ pub(crate) fn command() -> Command {
             .value_parser(value_parser!(u64))
             .help(help)
     };
+
     let option =
         |name: &'static str, value, help| Arg::new(name).long(name).value_name(value).help(help);
     let switch = |name: &'static str, help| {
@@ -32,6 +33,7 @@ pub(crate) fn command() -> Command {
             .action(ArgAction::SetTrue)
             .help(help)
     };
+
     Command::new("alerts")
         .about("List incidents with their likely causes, and silence alerts")
         .arg(switch("json", "Print JSON").global(true))
@@ -172,6 +174,7 @@ async fn test_receivers(client: &Client) -> Result<Vec<String>> {
             )),
             Ok(_) => {}
         }
+
         for receiver in answer.unwrap_or_default() {
             let name = receiver.name;
             match receiver.error {
@@ -182,6 +185,7 @@ async fn test_receivers(client: &Client) -> Result<Vec<String>> {
             }
         }
     }
+
     match failed.is_empty() {
         true => Ok(delivered),
         false => {
@@ -221,6 +225,7 @@ fn new_silence(flags: &ArgMatches) -> NewSilence {
     let text = |name| flags.get_one::<String>(name).cloned();
     let (kind, length) = (text("kind").unwrap_or_default(), text("for"));
     let length = catena_text::duration(&length.unwrap_or_default()).unwrap_or_default();
+
     let author = text("author").or_else(|| std::env::var("USER").ok());
     let severity = text("severity").unwrap_or_default();
     NewSilence {
@@ -276,6 +281,7 @@ fn details(incident: &Incident) -> String {
     let now = state(incident.resolved_ms, incident.is_silenced());
     let mut lines = vec![format!("incident {id}: {now}, opened {opened}")];
     lines.push("alerts:".to_owned());
+
     let alerts = incident.alerts.iter();
     lines.extend(alerts.map(|it| {
         format!(
@@ -286,6 +292,7 @@ fn details(incident: &Incident) -> String {
     }));
     lines.extend(advice_lines(&incident.alerts));
     lines.push("likely causes:".to_owned());
+
     let causes = cause_lines(&incident.causes);
     lines.extend(causes.iter().map(|line| format!("  {line}")));
     let lines: Vec<_> = lines.iter().map(|line| printable(line)).collect();

@@ -131,6 +131,7 @@ impl Alerts {
             incidents: file.read("incidents").await.unwrap_or_default(),
             webhook: file.read("webhook").await.unwrap_or_default(),
         };
+
         let silences: Silences = file.read("silences").await.unwrap_or_default();
         Self {
             record: Replica::open(app.kv(), key("incidents"), file.clone(), record).await,
@@ -200,6 +201,7 @@ impl Alerts {
             };
             forgotten.map_err(|error| Error::of(&reasons::UNAVAILABLE).with_source(error))?;
         }
+
         self.record.change(|record| {
             let now = now_ms();
             for own in record
@@ -213,6 +215,7 @@ impl Alerts {
                 }
             }
         });
+
         let _repeated_later = self.record.sync().await;
         Ok(())
     }
@@ -248,11 +251,13 @@ impl Alerts {
                 self.declared.checks(STORE_TIMEOUT),
                 self.coordinate(&mut conditions)
             );
+
             let registered = self.history.directory.running();
             self.history
                 .add_versions(&registered, Source::Registry, now_ms());
             checks.extend(declared);
             checks.extend(store.borrow().checks(now_ms()));
+
             let new = || Box::new(Detector::new(self.history.clone(), now_ms()));
             let step = self.step(&app, detector.take().unwrap_or_else(new), checks, incidents);
             let result = Box::pin(step).await;
@@ -276,6 +281,7 @@ impl Alerts {
             self.record.sync(),
             self.silences.sync(),
         );
+
         let holds_lease = claim.ok().and_then(|it| it.ok());
         let is_alone = conditions
             .without_store
@@ -284,12 +290,14 @@ impl Alerts {
             });
         let is_active = holds_lease.unwrap_or(is_alone || self.is_active());
         self.is_active.store(is_active, Ordering::Relaxed);
+
         let error = record.and(silences).err().filter(|_| holds_lease.is_some());
         conditions
             .unshared
             .update(error.is_some(), ALONE_AFTER, || {
                 tracing::warn!(?error, "cannot keep incidents and silences in the store");
             });
+
         conditions.unused_reports.update(has_reports && !is_active, HANDOVER_MAX, || {
             tracing::warn!(
                 "another collector also gets reports, so those that arrive here raise no alerts: all \
@@ -316,6 +324,7 @@ impl Alerts {
             detector.stand_by();
             return Ok(detector);
         }
+
         let publications = match detector.will_rank(&before) {
             true => publications(app, detector.fleet.services()).await,
             false => Vec::new(),
@@ -323,6 +332,7 @@ impl Alerts {
         let silenced = self.incidents().into_iter();
         let silenced = silenced.filter(|it| it.alerts.iter().any(|alert| alert.is_silenced));
         detector.silenced = silenced.map(|it| it.id).collect();
+
         let mut incidents = before.clone();
         let updated = spawn_blocking(move || {
             detector.update(&mut incidents, &publications);
@@ -346,6 +356,7 @@ impl Alerts {
 async fn publications(app: &App, mut services: Vec<String>) -> Vec<Publication> {
     services.truncate(APPLICATIONS_MAX);
     services.push(SHARED.to_owned());
+
     let center = &ConfigCenter::new(app.kv());
     let read = |service: String| async move {
         // The documents of `catena-order` belong to the application `order`.
@@ -360,6 +371,7 @@ async fn publications(app: &App, mut services: Vec<String>) -> Vec<Publication> 
         });
         Some(publications.collect::<Vec<_>>())
     };
+
     let all = join_all(services.into_iter().map(read)).await;
     all.into_iter().flatten().flatten().collect()
 }

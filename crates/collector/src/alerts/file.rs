@@ -52,6 +52,7 @@ impl File {
         let Some(database) = &self.0 else {
             return false;
         };
+
         let write = database.execute("REPLACE INTO alerts VALUES (?, ?)", values![name, json]);
         match timeout(WRITE_TIMEOUT, write).await {
             Ok(Ok(_)) => true,

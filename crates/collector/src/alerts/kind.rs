@@ -69,6 +69,7 @@ impl AlertKind {
     #[rustfmt::skip]
     fn declaration(self) -> (&'static str, Titles, &'static [Property]) {
         use Property::{Lasting, NeedsDisk, Outage};
+
         match self {
             Self::Errors => ("errors", ("errors", "错误"), &[NeedsDisk]),
             Self::Latency => ("latency", ("latency", "延迟"), &[]),

@@ -54,6 +54,7 @@ impl Shared for Record {
                 Err(at) => self.incidents.insert(at, incident.clone()),
             }
         }
+
         for incident in &self.incidents {
             if let Some(theirs) = other.webhook.get(&incident.id) {
                 let own = self.webhook.entry(incident.id).or_default();
@@ -66,6 +67,7 @@ impl Shared for Record {
                     }
                 }
             }
+
             if let Some(own) = self.webhook.get_mut(&incident.id) {
                 own.is_resolved &= incident.resolved_ms.is_some();
             }
@@ -98,6 +100,7 @@ fn merge_incident(own: &mut Incident, other: &Incident) {
             None => own.alerts.push(alert.clone()),
         }
     }
+
     own.resolved_ms = match own.alerts.iter().any(Alert::is_firing) {
         true => None,
         false => own.alerts.iter().filter_map(|it| it.resolved_ms).max(),
@@ -125,6 +128,7 @@ mod tests {
             Signal::Check,
             Vec::new(),
         );
+
         let incident = Incident {
             id: 1,
             resolved_ms,
@@ -134,6 +138,7 @@ mod tests {
             }],
             ..Incident::default()
         };
+
         let sent = Sent {
             causes: vec!["store".to_owned()],
             is_resolved: resolved_ms.is_some(),

@@ -122,6 +122,7 @@ impl<T: Shared> Replica<T> {
                 }
                 (state.value.clone(), outline, state.revision)
             };
+
             let write = TxnRequest {
                 compare: vec![request::modified_at(self.key.clone(), revision)],
                 success: vec![request::put(self.key.clone(), encode(value)?).op()],
@@ -147,6 +148,7 @@ impl<T: Shared> Replica<T> {
         if revision == self.state.lock().revision {
             return Ok(());
         }
+
         let found = read(false).await.map_err(Error::internal)?;
         let (mut value, revision) = match found.kvs.first().map(|it| it.view()) {
             Some(found) => (decode::<T>(&found.value)?, found.mod_revision),
@@ -157,6 +159,7 @@ impl<T: Shared> Replica<T> {
         if revision < state.revision || state.value.outline() != state.stored {
             value.merge(&state.value);
         }
+
         *state = State {
             value,
             stored,

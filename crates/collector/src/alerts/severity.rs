@@ -39,6 +39,7 @@ impl Severity {
 
     pub(super) fn of(kind: AlertKind, signal: Signal) -> Self {
         use AlertKind::{Certificate, Disk, Errors, Outbox, QueueBudget, Quorum, Service};
+
         match (kind, signal) {
             (_, Signal::Forecast { seconds_left, .. }) if seconds_left > 0.0 => Self::Warning,
             (Certificate | Quorum | Service, _) => Self::Critical,

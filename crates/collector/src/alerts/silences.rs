@@ -59,6 +59,7 @@ impl Silences {
             return Err(Error::of(&reasons::BAD_REQUEST).with_message(problem));
         }
         self.last_id += 1;
+
         let silence = Silence {
             id: self.last_id,
             service: new.service,
@@ -70,6 +71,7 @@ impl Silences {
             created_ms: now_ms,
             ends_ms: now_ms + new.duration_ms.cast_signed(),
         };
+
         self.all.push(silence.clone());
         Ok(silence)
     }
@@ -123,6 +125,7 @@ impl NewSilence {
             Some(&self.comment),
             self.service.as_ref(),
         ];
+
         Some(if self.author.trim().is_empty() {
             "a silence needs an author".to_owned()
         } else if self.service.as_deref() == Some("") {
@@ -166,6 +169,7 @@ mod tests {
                 ..Incident::default()
             }
         };
+
         let cases = [
             (r#"{"incident": 1}"#, true, false),
             (r#"{"service": "shop"}"#, true, false),
@@ -174,6 +178,7 @@ mod tests {
             (r#"{"service": "shop"}"#, false, true),
             ("{}", true, true),
         ];
+
         for (json, has_warning, covers_rise) in cases {
             let mut new: NewSilence = serde_json::from_str(json).unwrap();
             (new.author, new.duration_ms) = ("ann".to_owned(), 1000);

@@ -98,6 +98,7 @@ fn point(buckets: &[Arc<Bucket>], service: &str, is_shown: impl Fn(&LineKey) -> 
     for (key, figures) in lines.filter(|(key, _)| is_shown(key)) {
         by_caller.entry(&key.caller).or_default().add(figures);
     }
+
     let (own, mut of_callers) = (by_caller.remove("").unwrap_or_default(), Figures::default());
     by_caller.values().for_each(|it| of_callers.add(it));
     let caller = by_caller.iter().max_by_key(|(_, it)| (it.errors, it.count));
@@ -125,6 +126,7 @@ fn versions(
                 .add(figures);
         }
     }
+
     let summary = |(name, [own, of_callers]): (&str, [Figures; 2])| {
         let figures = if own.count > 0 { own } else { of_callers };
         (name.to_owned(), Summary::of(&figures, seconds(buckets)))
@@ -140,6 +142,7 @@ fn new_versions(buckets: &[Arc<Bucket>], service: &str, absence_ms: i64) -> Vec<
         let Some(first_ms) = running().map(|(_, at_ms)| *at_ms).min() else {
             continue;
         };
+
         let before_ms = observed_ms;
         observed_ms += bucket.end_ms - first_ms;
         for (key, &at_ms) in running() {
@@ -151,6 +154,7 @@ fn new_versions(buckets: &[Arc<Bucket>], service: &str, absence_ms: i64) -> Vec<
             }
         }
     }
+
     found.sort_by_key(|it| it.at_ms);
     found
 }

@@ -54,14 +54,17 @@ impl Chart {
                 self.points.splice(start..end, [point]);
             }
         }
+
         for (version, summary) in other.versions {
             let known = self.versions.entry(version).or_default();
             if summary.count > known.count {
                 *known = summary;
             }
         }
+
         self.routes.extend(other.routes);
         self.selected_routes.extend(other.selected_routes);
+
         let is_new =
             |new: &NewVersion| self.new_versions.iter().all(|it| it.version != new.version);
         let new_versions = Vec::from_iter(other.new_versions.into_iter().filter(is_new));

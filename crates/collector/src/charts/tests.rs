@@ -31,6 +31,7 @@ fn series([service, peer, detail]: [&str; 3], count: u64, errors: u64) -> Series
         peer: peer.to_owned(),
         detail: detail.to_owned(),
     };
+
     let latencies = vec![(40, count)];
     (
         key,
@@ -70,12 +71,14 @@ fn day_has_steady_rates_and_blames_the_right_version() {
         };
         history.add(report, now_ms);
     }
+
     for (minutes, points) in [(15, 90), (60, 120), (120, 72), (24 * 60, 144)] {
         let found = chart(&history, ["", ""], end_ms - minutes * MINUTE_MS, end_ms).points;
         assert_eq!(found.len(), points, "{minutes}");
         assert!(found.iter().all(|it| it.own.rate == 3.0), "{minutes}");
         assert!(found.windows(2).all(|it| it[0].end_ms == it[1].start_ms));
     }
+
     let day = |names| chart(&history, names, end_ms - 24 * HOUR_MS, end_ms);
     for (names, count) in [
         (["GET /items", ""], 86_400),
@@ -86,11 +89,13 @@ fn day_has_steady_rates_and_blames_the_right_version() {
         let found: u64 = day(names).points.iter().map(|it| it.own.count).sum();
         assert_eq!(found, count, "{names:?}");
     }
+
     let day = day(["GET /items/{id}", ""]);
     assert_eq!(
         ["1", "2"].map(|it| day.versions[it].error_ratio),
         [0.0, 1.0]
     );
+
     let marks = Vec::from_iter(day.new_versions.iter().map(|it| (&*it.version, it.at_ms)));
     assert_eq!(marks, [("2", bad.start), ("1", bad.end)]);
     assert!(chart(&history, ["", ""], 0, end_ms).points[0].start_ms > HOUR_MS);
@@ -111,8 +116,10 @@ fn callers_measure_a_registered_version_and_gaps_have_no_points() {
         };
         history.add(report, now_ms);
     }
+
     let found = chart(&history, ["", "registered"], 0, 610_000);
     assert_eq!((found.points.len(), found.new_versions.len()), (3, 0));
+
     for point in &found.points {
         let calls = point.of_callers;
         assert_eq!(
@@ -126,6 +133,7 @@ fn callers_measure_a_registered_version_and_gaps_have_no_points() {
         );
     }
     assert_eq!(found.versions["registered"].rate, 4.0);
+
     let selection = Selection {
         since_ms: i64::MIN,
         until_ms: i64::MAX,
@@ -146,11 +154,13 @@ fn another_collector_fills_the_gaps() {
             point.own.count = count;
             point
         };
+
         super::Chart {
             points: points.iter().map(point).collect(),
             ..Default::default()
         }
     };
+
     let both = chart(&[(0, 5), (10, 1), (30, 5)]).with(chart(&[(10, 4), (20, 5), (30, 2)]));
     let points = Vec::from_iter(both.points.iter().map(|it| (it.start_ms, it.own.count)));
     assert_eq!(points, [(0, 5), (10, 4), (20, 5), (30, 5)]);

@@ -92,10 +92,12 @@ impl Client {
                 "the data of collector {id} is missing: it is not running"
             ));
         }
+
         let groups = by_file(&instances, &files);
         if groups.len() <= 1 {
             return Ok(vec![query(self.clone()).await?]);
         }
+
         let results = join_all(groups.iter().map(|group| self.ask(group, &query))).await;
         let (mut answers, mut lack, mut failure) = (Vec::new(), None, None);
         for (group, result) in groups.iter().zip(results) {
@@ -115,6 +117,7 @@ impl Client {
                 }
             }
         }
+
         match lack.or(failure) {
             Some(error) if answers.is_empty() => Err(error),
             _ => Ok(answers),
@@ -152,6 +155,7 @@ impl Client {
             () = discovered => Ok(()),
             probed = self.probe() => probed,
         };
+
         let mut instances = self.collector.instances();
         instances.sort_by(|a, b| a.id.cmp(&b.id));
         match instances.is_empty() {

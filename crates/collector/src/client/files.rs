@@ -92,6 +92,7 @@ impl Files {
             .put(request::put(key(collector), value))
             .await
             .map_err(Error::internal)?;
+
         for (id, other) in self.read().await? {
             if id != collector && other.until_ms < now_ms() {
                 self.kv

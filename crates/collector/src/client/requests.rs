@@ -85,6 +85,7 @@ impl Client {
             self.exchange_with_key(&Method::GET, "/v1/silences", &Bytes::new())
                 .await?;
         }
+
         let response = self.exchange_with_key(&method, path, &body).await?;
         let reason = match response.status() {
             status if status.is_success() => return Ok(response.into_body()),
@@ -94,6 +95,7 @@ impl Client {
             StatusCode::GATEWAY_TIMEOUT => &reasons::DEADLINE_EXCEEDED,
             _ => &reasons::UNAVAILABLE,
         };
+
         let error: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         Err(match error["message"].as_str() {
             Some(message) => Error::of(reason).with_message(message.to_owned()),

@@ -128,6 +128,7 @@ impl Check {
                 (state, format!("expires in {}, at {end}", span(left)))
             }
         };
+
         let check = Self {
             usage: Some((now, expiry)),
             ..Self::of_alert(AlertKind::Certificate, place, detail)

@@ -59,6 +59,7 @@ pub async fn list(
         }
         checks
     };
+
     let (mut checks, others, declared) =
         tokio::join!(store, others, declared.checks(limit * 2 / 3));
     checks.extend(others.into_iter().chain(declared));
@@ -81,6 +82,7 @@ async fn of_collector(collector: &Client, deadline: Instant) -> Vec<Check> {
         Ok(Err(error)) => cause(&error),
         Err(_elapsed) => "no answer".to_owned(),
     };
+
     let detail = format!("cannot read incidents, or the disks and queues of services: {error}");
     let advice =
         "a collector must run, and the store needs a quorum to name it; for TLS, set --services-ca";
@@ -140,11 +142,13 @@ pub fn summary(checks: &[Check]) -> Vec<Check> {
             "service" => SERVICES_SHOWN,
             _ => 1,
         };
+
         let (mut good, bad): (Vec<_>, Vec<_>) = group
             .iter()
             .cloned()
             .partition(|check| check.state == State::Ok);
         good.sort_by(|a, b| a.room().total_cmp(&b.room()));
+
         let hidden = good.len().saturating_sub(room);
         good.truncate(room);
         if hidden > 0

@@ -61,6 +61,7 @@ fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Che
                 (service, &format!("{ACME}{host}")),
                 detail,
             );
+
             let advice = "the gateways' logs have the cause, and so does `catena etcdctl get \
                 --prefix /acme/v1/ | grep -A1 /orders/`";
             Some(check.with(State::Failure, advice))
@@ -163,6 +164,7 @@ mod tests {
             (&[("catena_acme_overdue", 1.0)], Some(State::Failure)),
             (&[("catena_buckets_unavailable", 3.0)], Some(State::Failure)),
         ];
+
         for (gauges, expected) in cases {
             assert_eq!(
                 states(&[report("m1", gauges)]),

@@ -49,6 +49,7 @@ impl Progress {
             lag_entries,
             ..
         } = self;
+
         if self.is_sync_hanging() {
             Some((
                 format!("a sync of its disk has hung for {sync_seconds} s"),

@@ -43,6 +43,7 @@ impl StoreState {
             return check(format!("{one} and {other} serve two different clusters"))
                 .with(State::Failure, END_SPLIT);
         }
+
         match &self.quorum {
             Quorum::Unknown => check("the members have not been asked yet".to_owned())
                 .with(State::Unknown, "try again in a few seconds"),
@@ -78,12 +79,14 @@ impl StoreState {
         if !self.are_listed() || !self.has_quorum() {
             return String::new();
         }
+
         let works = |answer: &&Answer| {
             answer.has_leader != Some(false)
                 && !answer.is_corrupt
                 && answer.progress.fault().is_none()
                 && !answer.progress.is_far_behind()
         };
+
         let working = self
             .voters()
             .filter_map(MemberState::answer)
@@ -116,6 +119,7 @@ impl StoreState {
             .iter()
             .filter(|member| member.answer().is_none());
         let silent = Vec::from_iter(silent.map(MemberState::title));
+
         let all = self.members.len();
         let noun = if self.are_listed() {
             "members"

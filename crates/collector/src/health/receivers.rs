@@ -85,6 +85,7 @@ mod tests {
                 Some((State::Warning, "second")),
             ),
         ];
+
         for (second, expected) in cases {
             let found = checks(&[
                 ("first".to_owned(), Ok(vec![receiver(None)])),

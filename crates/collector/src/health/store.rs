@@ -60,12 +60,14 @@ impl StoreState {
             }
             checks.push(check);
         }
+
         for (endpoint, error) in &self.stray_endpoints {
             let check = Check::new("endpoint", endpoint, format!("does not answer: {error}"));
             let advice = "no member has this URL: correct it, or remove it from --endpoints";
             checks.push(check.with(State::Warning, advice));
         }
         checks.extend(self.check_quota());
+
         for member in &self.members {
             checks.extend(member.check_parts(now_ms));
         }
@@ -123,6 +125,7 @@ impl StoreState {
             let detail = format!("the store uses {percent:.0} % of its quota of {mib:.0} MiB");
             (state, detail, COMPACT)
         };
+
         let check = Check {
             name: "quota",
             is_critical: is_full,

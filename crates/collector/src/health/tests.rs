@@ -64,6 +64,7 @@ fn each_fault_of_a_member_is_found_and_has_advice() {
         ("catena_server_certificate_expiry_timestamp_seconds 2000", "Warning certificate m2"),
         ("catena_server_certificate_expiry_timestamp_seconds 999", "Failure certificate m2"),
     ];
+
     for (line, expected) in cases {
         let all = checks(
             Quorum::Confirmed,
@@ -135,6 +136,7 @@ fn lost_quorum_names_the_silent_members_and_differs_from_a_refused_login() {
         Quorum::Lost,
         vec![member("m1", "etcd_server_has_leader 0"), dead],
     );
+
     let expected = [
         "Failure quorum store",
         "Warning member m1",
@@ -142,6 +144,7 @@ fn lost_quorum_names_the_silent_members_and_differs_from_a_refused_login() {
     ];
     assert_eq!(problems(&all), expected);
     assert_eq!(all[0].detail, "no quorum; 1 of 2 members answer (not m2)");
+
     let all = checks(
         Quorum::Refused("no user".to_owned()),
         vec![member("m1", "")],

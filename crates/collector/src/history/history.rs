@@ -115,14 +115,17 @@ impl History {
         if is_new {
             state.trim(now_ms, length);
         }
+
         state
             .versions
             .add(&report.instances, Source::Report, now_ms, length);
         state.add_lines(&report.series, now_ms);
+
         for (key, figures) in report.series {
             if has_long_name(&key) {
                 continue;
             }
+
             let key = state
                 .keys
                 .get(&key)
@@ -131,6 +134,7 @@ impl History {
             if state.keys.len() < 2 * SERIES_MAX {
                 state.keys.insert(key.clone());
             }
+
             for bucket in [state.fine.back_mut(), state.coarse.back_mut()]
                 .into_iter()
                 .flatten()
@@ -138,6 +142,7 @@ impl History {
                 Arc::make_mut(bucket).add(&key, &figures);
             }
         }
+
         if let Some(name) = process_name(&report.instances, &report.metrics)
             && (state.processes.len() < PROCESSES_MAX || state.processes.contains_key(&name))
         {
@@ -196,6 +201,7 @@ impl History {
         let last_ms = state.fine.back().map_or(i64::MIN, |it| it.end_ms);
         let since_ms = since_ms.max(last_ms.saturating_sub(COARSE_KEPT * length));
         let start = |buckets: &VecDeque<Arc<Bucket>>| buckets.front().map(|it| it.start_ms);
+
         // Long periods use the coarse buckets, which are fewer.
         let is_short = state
             .fine
@@ -207,6 +213,7 @@ impl History {
         } else {
             &state.coarse
         };
+
         let own = own.iter().filter(|it| it.end_ms > since_ms);
         // A long bucket of another instance would extend the period into a time for which the
         // buckets of this one are left out.
@@ -294,6 +301,7 @@ impl State {
             }
             key
         };
+
         let running = Vec::from_iter(self.versions.take_pending().into_iter().map(&mut share));
         let series = series.iter().filter(|(key, _)| !has_long_name(key));
         let lines =
@@ -318,14 +326,17 @@ impl State {
             figures -= size(oldest);
             self.fine.pop_front();
         }
+
         let is_kept = |bucket: &Arc<Bucket>| bucket.end_ms >= now_ms - LINES_KEPT * length;
         self.coarse.retain(is_kept);
         self.stored.retain(|_, bucket| is_kept(bucket));
+
         for bucket in self.coarse.iter_mut().chain(self.stored.values_mut()) {
             if bucket.end_ms < now_ms - COARSE_KEPT * length && !bucket.series.is_empty() {
                 Arc::make_mut(bucket).series = HashMap::new();
             }
         }
+
         self.keys.retain(|key| Arc::strong_count(key) > 1);
         self.line_keys.retain(|key| Arc::strong_count(key) > 1);
         self.versions.trim(now_ms);
@@ -365,10 +376,12 @@ mod tests {
             peer: String::new(),
             detail: "GET /".to_owned(),
         };
+
         let figures = Figures {
             count: 6,
             ..Figures::default()
         };
+
         let (start_ms, end_ms) = (1_234_000, 1_234_000 + 10 * 3_600_000);
         for now_ms in (start_ms..end_ms).step_by(2000) {
             let series = vec![(key.clone(), figures.clone())];
@@ -380,12 +393,14 @@ mod tests {
                 now_ms,
             );
         }
+
         let of_standby = Bucket {
             start_ms: end_ms - 240_000,
             end_ms,
             ..Bucket::default()
         };
         history.restore(1, of_standby);
+
         for (minutes, longest) in [(1, 70), (15, 910), (60, 3900), (6000, 8 * 3600 + 310)] {
             let sum = history.sum(end_ms - minutes * 60_000, end_ms);
             assert!(

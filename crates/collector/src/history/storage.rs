@@ -80,8 +80,10 @@ impl Storage {
         if is_in_use || self.read_ms.is_none() {
             self.read(now).await?;
         }
+
         let mut changed = self.history.coarse();
         changed.retain(|bucket| bucket.end_ms >= self.written_ms && !bucket.series.is_empty());
+
         let count = |bucket: &Bucket| {
             bucket
                 .series
@@ -89,6 +91,7 @@ impl Storage {
                 .fold(0_u64, |sum, it| sum.wrapping_add(it.count))
         };
         let last = changed.last().map(|it| (it.start_ms, count(it)));
+
         // A bucket without new figures is written once more at its end, which then becomes known.
         changed
             .retain(|it| it.end_ms <= now || Some((it.start_ms, count(it))) != self.last_written);
@@ -109,6 +112,7 @@ impl Storage {
             self.read_ms.unwrap_or(0),
             now - self.history.lines_retention_ms()
         ];
+
         for row in self.database.query(select, values).await? {
             let row = StoredBucket::from_row(&row)?;
             let series: Vec<(Arc<_>, _)> = serde_json::from_slice(&row.series).unwrap_or_default();
@@ -121,6 +125,7 @@ impl Storage {
             };
             self.history.restore(row.id, bucket);
         }
+
         // A row can be committed some time after it got its time.
         self.read_ms = Some(now - 10_000);
         Ok(())
@@ -142,10 +147,12 @@ impl Storage {
                 serde_json::to_vec(&bucket.lines).map_err(Error::internal)?
             ]);
         }
+
         let mut tx = self.database.begin().await?;
         for row in rows {
             tx.execute(upsert, row).await?;
         }
+
         let drop_lines = "UPDATE history SET lines = NULL WHERE id IN (SELECT id FROM (
                 SELECT id, end_ms, SUM(bytes) OVER (ORDER BY end_ms DESC, id) AS total
                 FROM (SELECT id, end_ms, length(lines) AS bytes FROM history WHERE lines IS NOT NULL))
@@ -153,6 +160,7 @@ impl Storage {
         let oldest_lines = now - self.history.lines_retention_ms();
         tx.execute(drop_lines, values![self.lines_bytes_max, oldest_lines])
             .await?;
+
         for drop_series in [
             "DELETE FROM history WHERE end_ms < ? AND lines IS NULL",
             "UPDATE history SET series = x'' WHERE end_ms < ? AND length(series) > 0",
@@ -224,6 +232,7 @@ mod tests {
                     version: "v".to_owned(),
                     started_ms: 0,
                 };
+
                 let report = Report {
                     instances: vec![instance],
                     series: serde_json::from_str(SERIES).unwrap(),
@@ -232,6 +241,7 @@ mod tests {
                 storage.history.add(report, hour * HOUR_MS);
                 storage.exchange(hour * HOUR_MS + 1).await.unwrap();
             }
+
             let expected = (first_hour..=30).step_by(6);
             let expected = expected.map(|hour| (hour, usize::from(hour >= 24), "v".to_owned(), 6));
             assert_eq!(

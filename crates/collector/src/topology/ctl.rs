@@ -86,6 +86,7 @@ fn mermaid(topology: &Topology) -> String {
             NodeKind::Database | NodeKind::Cache => ("[(", ")]"),
             NodeKind::Queue => ("[[", "]]"),
         };
+
         // Other characters could end the label, or be read as HTML or Markdown.
         let escape = |it: char| match it.is_alphanumeric() || " -./:".contains(it) {
             true => it.to_string(),
@@ -94,6 +95,7 @@ fn mermaid(topology: &Topology) -> String {
         let label: String = node.name.chars().map(escape).collect();
         let _infallible = writeln!(text, "  n{id}{open}\"{label}\"{close}");
     }
+
     let id = |name: &str| topology.nodes.partition_point(|node| *node.name < *name);
     for edge in &topology.edges {
         let (arrow, [rate, errors]) = (

@@ -35,6 +35,7 @@ impl NodeFigures<'_> {
         // Otherwise, the node's own figures may have the same requests under another id.
         let are_ids_known = self.instances.iter().all(is_known);
         let has_own = self.own.count > 0;
+
         for (id, figures) in &self.called {
             let own = self.instances.entry(id).or_default();
             if own.count == 0 {
@@ -44,6 +45,7 @@ impl NodeFigures<'_> {
                 }
             }
         }
+
         if !has_own {
             self.own = self.of_callers.clone();
         }
@@ -80,6 +82,7 @@ impl<'a> Graph<'a> {
     fn add_edges(&mut self, key: &'a SeriesKey, figures: &Figures) {
         let (service, peer) = (&*key.service, &*key.peer);
         self.service(service);
+
         let kind = match key.kind {
             Kind::Request => return,
             Kind::Consume => {
@@ -96,6 +99,7 @@ impl<'a> Graph<'a> {
             Kind::Cache => NodeKind::Cache,
             Kind::Publish => NodeKind::Queue,
         };
+
         let node = self.nodes.entry(peer).or_default();
         if node.kind == NodeKind::External {
             node.kind = kind;
@@ -124,12 +128,14 @@ impl<'a> Graph<'a> {
             }
             node.complete();
         }
+
         let summaries = |figures: BTreeMap<&str, Figures>| {
             let figures = figures.into_iter();
             figures
                 .map(|(name, it)| (name.to_owned(), Summary::of(&it, seconds)))
                 .collect()
         };
+
         let nodes = self.nodes.into_iter().map(|(name, node)| Node {
             name: name.to_owned(),
             kind: node.kind,
@@ -137,6 +143,7 @@ impl<'a> Graph<'a> {
             instances: summaries(node.instances),
             routes: summaries(node.routes),
         });
+
         let edges = self
             .edges
             .into_iter()
@@ -146,6 +153,7 @@ impl<'a> Graph<'a> {
                 is_async,
                 summary: Summary::of(&figures, seconds),
             });
+
         Topology {
             seconds,
             nodes: nodes.collect(),
@@ -177,6 +185,7 @@ mod tests {
                 peer,
                 detail,
             };
+
             bucket.add(
                 &key.into(),
                 &Figures {
@@ -185,9 +194,11 @@ mod tests {
                 },
             );
         }
+
         let (mut graph, directory) = (Graph::default(), Directory::default());
         directory.update([Registered::at("stock", "1", "a:1")].into_iter(), 0);
         graph.add_bucket(&bucket);
+
         let counts = graph.finish(1.0, &directory).nodes.into_iter().map(|node| {
             assert_eq!(node.kind, NodeKind::Service);
             let instances = node.instances.values().map(|it| it.count);

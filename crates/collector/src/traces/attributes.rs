@@ -74,6 +74,7 @@ pub(super) fn write_with_dropped(
         }
         pairs.push((cut(key, TEXT_BYTES_MIN), text));
     }
+
     let size =
         |(key, text): &(&str, Cow<'_, str>), text_max| key.len() + text.len().min(text_max) + 2;
     let total = |pairs: &[_], text_max| pairs.iter().map(|it| size(it, text_max)).sum::<usize>();
@@ -81,6 +82,7 @@ pub(super) fn write_with_dropped(
     while text_max > TEXT_BYTES_MIN && total(&pairs, text_max) > room {
         text_max /= 2;
     }
+
     if total(&pairs, text_max) > room {
         // People search for short values, such as ids.
         pairs.sort_by_cached_key(|it| {
@@ -89,6 +91,7 @@ pub(super) fn write_with_dropped(
                 size(it, text_max),
             )
         });
+
         let mut used = 0;
         pairs.retain(|it| {
             used += size(it, text_max);
@@ -96,12 +99,14 @@ pub(super) fn write_with_dropped(
         });
         dropped[0] += attributes.len() - pairs.len();
     }
+
     for (key, text) in &pairs {
         write_pair(out, NEXT, key, &shorten(text, text_max));
     }
     for (key, count) in DROPPED.iter().zip(dropped).filter(|(_, count)| *count > 0) {
         write_pair(out, NEXT, key, &count.to_string());
     }
+
     if dropped != [0; 3] {
         write_pair(out, NEXT, CUT, "true");
     }
@@ -199,6 +204,7 @@ fn json(value: Option<&AnyValue>) -> Json {
         value if names_secret(&it.key) && !value.is_number() => (it.key.clone(), HIDDEN.into()),
         value => (it.key.clone(), value),
     };
+
     match value.and_then(|it| it.value.as_ref()) {
         Some(Value::StringValue(text)) => text.as_str().into(),
         Some(Value::BoolValue(value)) => (*value).into(),

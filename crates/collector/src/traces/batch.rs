@@ -115,6 +115,7 @@ impl Batch {
     ) {
         let [attributes, events, links] = details(span, head, secrets);
         self.traces.insert(head.trace);
+
         let bytes = attributes.len() + events.len() + links.len() + span.name.len();
         let error = span.status.as_ref().filter(|_| head.has_failed);
         let error = error.map(|status| without_secrets(&status.message));
@@ -134,6 +135,7 @@ impl Batch {
             events,
             links
         ];
+
         let has_room =
             |it: &mut Chunk| it.spans.len() < CHUNK_SPANS_MAX && it.bytes < CHUNK_BYTES_MAX;
         let mut chunk = self.chunks.pop_if(has_room).unwrap_or_default();
@@ -145,6 +147,7 @@ impl Batch {
             chunk.resources.push(resource.clone());
             chunk.bytes += resource.attributes.len();
         }
+
         chunk.spans.push(row);
         chunk.bytes += bytes;
         self.chunks.push(chunk);
@@ -163,6 +166,7 @@ impl Resource {
         attributes::write(&mut attributes, given, Some(secrets), COLUMN_BYTES_MAX);
         hasher.write(&attributes);
         hasher.write(service.as_bytes());
+
         Self {
             id: hasher.finish().cast_signed(),
             service,
@@ -221,6 +225,7 @@ fn details(span: &Span, head: &Head, mut secrets: Option<&mut Secrets>) -> [Vec<
         );
         links_kept += 1;
     }
+
     let dropped = [
         span.dropped_attributes_count as usize,
         span.dropped_events_count as usize + span.events.len() - events_kept,
@@ -245,12 +250,14 @@ fn events(span: &Span, head: &Head, mut secrets: Option<&mut Secrets>) -> (Vec<u
         if bytes >= COLUMN_BYTES_MAX {
             break;
         }
+
         let (offset, mut item) = (micros(event.time_unix_nano) - head.start_us, Vec::new());
         attributes::write_item(
             &mut item,
             &offset.to_string(),
             &without_secrets(&event.name),
         );
+
         attributes::write(
             &mut item,
             &event.attributes,
@@ -260,6 +267,7 @@ fn events(span: &Span, head: &Head, mut secrets: Option<&mut Secrets>) -> (Vec<u
         bytes += item.len();
         items.push((index, item));
     }
+
     items.sort_unstable();
     let count = items.len();
     (

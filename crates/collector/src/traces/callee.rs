@@ -31,6 +31,7 @@ impl Callee {
             &["http.response.status_code", "http.status_code"],
         );
         let http = http.and_then(|status| u16::try_from(status).ok());
+
         let grpc = number(attributes, &["rpc.grpc.status_code"]).map(|code| code as i32);
         let owned = |text: &str| cut(text, NAME_BYTES_MAX).to_owned();
         Self {

@@ -24,6 +24,7 @@ impl Client {
                 .first()
                 .map(|it| search.sort.key(it));
         }
+
         let (mut found, mut ids) = (self.search_all(&search).await?, HashSet::new());
         found.retain(|it| ids.insert(it.id.clone()));
         found.sort_by_key(|it| {
@@ -74,6 +75,7 @@ impl Client {
             BTreeSet::from_iter(rows.map(|row| &row.id)).len()
         };
         let spans = distinct(&parts);
+
         let largest = parts.into_iter().max_by_key(|it| it.rows.len());
         let largest = largest.ok_or_else(|| Error::internal("no answer"))?;
         if let missing @ 1.. = spans - distinct(std::slice::from_ref(&largest)) {

@@ -41,6 +41,7 @@ pub(super) fn correct(spans: &mut [Placed], order: &[(usize, Option<usize>)], re
             .or_insert_with(|| parent.map_or(0, |parent| shift(span, &spans[parent])));
         spans[index].move_by(shift);
     }
+
     let start_us = spans.iter().map(|span| span.start_us).min().unwrap_or(0);
     let nearest = shifts.into_values().min_by_key(|shift| {
         (
@@ -63,6 +64,7 @@ fn shift(span: &Placed, parent: &Placed) -> i64 {
         (SpanKind::Client, SpanKind::Server, Some(_)) => parent.end_us() + WAIT_US,
         _ => i64::MAX,
     };
+
     let early_us = if span.row.kind == SpanKind::Consumer {
         WAIT_US
     } else {
@@ -70,6 +72,7 @@ fn shift(span: &Placed, parent: &Placed) -> i64 {
     };
     let fits =
         |shift: &i64| (parent.start_us - early_us..=latest).contains(&(span.start_us + shift));
+
     let delay = |shift: &i64| span.start_us + shift - parent.start_us;
     let known = [parent.row.clock_us, 0]
         .into_iter()
@@ -97,6 +100,7 @@ impl Store {
         if traces.is_empty() {
             return Ok(());
         }
+
         let ids = serde_json::Value::from_iter(traces.iter().map(|id| format!("{id:032x}")));
         // Only traces in which `correct` may move a span so that their start or end changes.
         let first = "(SELECT MIN(start_us) FROM spans WHERE trace = number)";
@@ -109,6 +113,7 @@ impl Store {
             .database
             .query(&select, values![ids.to_string()])
             .await?;
+
         for trace in Suspect::all(&rows)? {
             let select = Times::select("FROM spans WHERE trace = ?");
             let spans = Times::all(&self.database.query(&select, values![trace.number]).await?)?;

@@ -36,10 +36,12 @@ pub(crate) fn command() -> Command {
         flag(name, "TIME", help)
             .value_parser(|text: &str| catena_text::duration(text).map_err(|it| it.to_string()))
     };
+
     let moment = |name, help| {
         flag(name, "TIME", help)
             .value_parser(|text: &str| parse_time(text, 0).map(|_| text.to_owned()))
     };
+
     let json = Arg::new("json")
         .long("json")
         .action(ArgAction::SetTrue)
@@ -105,6 +107,7 @@ pub(crate) fn command() -> Command {
             .value_parser(value_parser!(u64).range(1..=RESULTS_MAX as u64)),
         json.clone(),
     ]);
+
     Command::new("trace")
         .about("Print a trace as a waterfall, or search for traces")
         .arg_required_else_help(true)
@@ -196,12 +199,14 @@ fn list(traces: &[TraceSummary]) -> String {
     if traces.is_empty() {
         return "no trace matches".to_owned();
     }
+
     let mut rows = vec![
         [
             "TRACE", "AGE", "DURATION", "SPANS", "ERRORS", "SERVICE", "NAME",
         ]
         .map(str::to_owned),
     ];
+
     rows.extend(traces.iter().map(|trace| {
         [
             trace.id.clone(),
@@ -227,12 +232,14 @@ fn waterfall(trace: &Trace) -> String {
             trace.dropped
         );
     }
+
     let mut rows = vec![
         [
             "SPAN", "SERVICE", "NAME", "START", "DURATION", "SELF", "", "NOTES",
         ]
         .map(str::to_owned),
     ];
+
     rows.extend(trace.rows.iter().map(|row| {
         [
             row.id.clone(),
@@ -248,6 +255,7 @@ fn waterfall(trace: &Trace) -> String {
     if trace.logs_omitted > 0 {
         text += &format!(", log lines left out: {}", trace.logs_omitted);
     }
+
     let table = table(&rows);
     let mut logs = [&[][..]]
         .into_iter()
@@ -256,6 +264,7 @@ fn waterfall(trace: &Trace) -> String {
         text.extend(["\n", line]);
         text.extend(logs.next().unwrap_or_default().iter().map(log_line));
     }
+
     if !trace.logs.is_empty() {
         text += "\nlog lines without a span:";
         text.extend(trace.logs.iter().map(log_line));
@@ -322,6 +331,7 @@ fn details(span: &SpanDetails) -> String {
         span.service, span.name
     )];
     lines.extend(span.error.iter().map(|reason| format!("ERROR {reason}")));
+
     let mut section = |title: String, attributes: &Attributes| {
         lines.push(title);
         lines.extend(
@@ -330,6 +340,7 @@ fn details(span: &SpanDetails) -> String {
                 .map(|(key, value)| format!("  {key}={value}")),
         );
     };
+
     section("attributes".to_owned(), &span.attributes);
     for event in &span.events {
         section(
@@ -337,12 +348,14 @@ fn details(span: &SpanDetails) -> String {
             &event.attributes,
         );
     }
+
     for link in &span.links {
         section(
             format!("link to trace {}, span {}", link.trace, link.span),
             &link.attributes,
         );
     }
+
     section("resource".to_owned(), &span.resource);
     let lines = lines.iter().map(|line| catena_text::printable(line));
     Vec::from_iter(lines).join("\n")

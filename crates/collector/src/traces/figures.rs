@@ -110,6 +110,7 @@ impl Observation {
                 ),
             },
         };
+
         // The id of the trace rounds the weight up or down, alike for all its spans.
         let draw = f64::from((head.trace >> 32) as u16) / 65536.0;
         Some(Self {
@@ -209,6 +210,7 @@ impl Calls {
         if self.is_repeated(&observations) {
             observations.clear();
         }
+
         for mut span in observations {
             match (span.kind, span.resource.is_own) {
                 (Kind::Call, true) if !span.callee.instance.is_empty() => {
@@ -226,6 +228,7 @@ impl Calls {
             }
             self.pair(span, now_ms, &mut counted);
         }
+
         while let Some(&(arrival_ms, key)) = self.arrivals.front()
             && (arrival_ms + WAIT_MS <= now_ms || self.arrivals.len() > WAITING_MAX)
         {
@@ -300,6 +303,7 @@ impl Calls {
             (Kind::Request | Kind::Consume, Some(parent)) => (span.head.trace, parent),
             _ => return,
         };
+
         let call = self.calls.entry(key).or_insert_with(|| {
             self.arrivals.push_back((now_ms, key));
             Call::default()
@@ -309,6 +313,7 @@ impl Calls {
         } else if call.callees.len() < CALLEES_MAX {
             call.callees.push(span);
         }
+
         if let Some(caller) = &call.caller {
             for callee in call.callees.drain(..) {
                 counted.extend(edge(caller, &callee, &mut self.identities));
@@ -327,6 +332,7 @@ fn edge(
     if let Some(called) = &caller.called {
         identities.learn_instance(&callee.resource, called.clone());
     }
+
     let (from, to) = (
         identities.of(&caller.resource),
         identities.of(&callee.resource),
@@ -438,6 +444,7 @@ mod tests {
                 &span(id, CLIENT, false, &format!("url.full=http://a:{port}/x")),
                 0,
             );
+
             let series = count(
                 calls,
                 "service.name=stock",

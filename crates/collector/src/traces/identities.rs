@@ -45,6 +45,7 @@ impl Identities {
         if resource.is_own || !is_same_service || self.directory.has_instance(&given) {
             return;
         }
+
         let is_unique = match self.resources.get(&resource.id) {
             Some(known) => known.as_ref() == Some(&called),
             None => true,

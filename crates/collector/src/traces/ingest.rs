@@ -108,6 +108,7 @@ impl Ingest {
         let (mut export, room) = spawn_blocking(read).await.map_err(Error::internal)??;
         let placed = self.store.place_parts(&mut export.spans).await;
         placed.map_err(|error| self.store.explain(error))?;
+
         let convert = move || {
             let batch = Batch::new(&export.spans, now);
             (batch, logs::rows(export.logs, now), export.rejected, room)
@@ -119,6 +120,7 @@ impl Ingest {
             let added = self.store.add(chunk, now).await;
             added.map_err(|error| self.store.explain(error))?;
         }
+
         let corrected = self.store.correct_times(batch.traces).await;
         corrected.map_err(|error| self.store.explain(error))?;
         rejected += self
@@ -126,6 +128,7 @@ impl Ingest {
             .add_logs(logs)
             .await
             .map_err(|error| self.store.explain(error))?;
+
         // Only now, because the sender repeats a request that has failed.
         let counted = spawn_blocking(move || self.count(batch.observations)).await;
         counted.map_err(Error::internal)?;
@@ -140,12 +143,14 @@ impl Ingest {
         if data.is_empty() {
             return Ok(());
         }
+
         let weight = data.len()
             + if room.is_none() {
                 REQUEST_WEIGHT_MIN
             } else {
                 0
             };
+
         let taken = self.room.clone().try_acquire_many_owned(weight as u32);
         let taken =
             taken.map_err(|_full| Error::of(&COLLECTOR_BUSY).with_retry_after(BUSY_PAUSE))?;

@@ -79,11 +79,13 @@ pub(super) fn rows(records: Vec<LogRecord>, now_ms: i64) -> Vec<Vec<NewLine>> {
             Some(&mut secrets),
             ATTRIBUTES_BYTES_MAX,
         );
+
         // A request that is repeated has the same hashes. Equal lines within a request have different ones.
         let mut hasher = DefaultHasher::new();
         (record.trace, record.span, record.time_ns, &message, &column).hash(&mut hasher);
         let repetition = repetitions.entry(hasher.finish()).or_default();
         *repetition += 1;
+
         let hash = hasher.finish().wrapping_add(*repetition).cast_signed();
         let time_us = match record.time_ns / 1000 {
             0 => now_ms * 1000,
@@ -93,6 +95,7 @@ pub(super) fn rows(records: Vec<LogRecord>, now_ms: i64) -> Vec<Vec<NewLine>> {
             |it: &mut Vec<NewLine>| it.len() < CHUNK_LINES_MAX && bytes < CHUNK_BYTES_MAX;
         let mut chunk = chunks.pop_if(has_room).unwrap_or_default();
         bytes = if chunk.is_empty() { 0 } else { bytes } + message.len() + column.len();
+
         chunk.push(NewLine {
             unsampled: (!record.is_sampled).then(|| hex(&record.trace)),
             values: values![
@@ -133,6 +136,7 @@ impl Store {
             let count = lines.len();
             lines.retain(|line| line.unsampled.as_ref().is_none_or(|id| known.contains(id)));
             rejected += (count - lines.len()) as i64;
+
             if !lines.is_empty() {
                 let _writing = self.prepare_write().await?;
                 let mut tx = self.database.begin().await?;
@@ -153,6 +157,7 @@ impl Store {
             .database
             .query(&select, values![&trace[..], LINES_MAX])
             .await?;
+
         let count = "SELECT MAX(COUNT(*) - ?, 0) FROM logs WHERE trace = ?";
         let count = self
             .database

@@ -28,9 +28,11 @@ impl Store {
                     .flat_map(|scope| &mut scope.spans),
             );
         }
+
         let mut parts =
             Vec::from_iter((0..spans.len()).filter(|at| spans[*at].end_time_unix_nano == 0));
         parts.truncate(PARTS_MAX);
+
         for at in parts {
             let is_same = |it: &&&mut Span| {
                 (&it.trace_id, &it.span_id) == (&spans[at].trace_id, &spans[at].span_id)
@@ -43,6 +45,7 @@ impl Store {
                 Some(span) => Some((span.start_time_unix_nano, true)),
                 None => self.stored_start(spans[at]).await?,
             };
+
             if let Some((start, has_ended)) = known {
                 let sent = std::mem::replace(&mut spans[at].start_time_unix_nano, start);
                 // The time of the last part is all that is known about the end.

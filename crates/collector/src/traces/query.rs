@@ -47,21 +47,25 @@ impl Query {
                 values![since_us, since_us / 1000, now_ms],
             );
         }
+
         if let Some(since_ms) = search.since_ms {
             of_trace.add("t.start_us >= ?", values![since_ms.saturating_mul(1000)]);
         }
         if let Some(until_ms) = search.until_ms {
             of_trace.add("t.start_us < ?", values![until_ms.saturating_mul(1000)]);
         }
+
         match search.status {
             Some(Status::Ok) => of_trace.add("t.errors = 0", values![]),
             Some(Status::Error) => of_trace.add("t.errors > 0", values![]),
             None => {}
         }
+
         let range = values![
             search.min_duration.map_or(0, micros),
             search.max_duration.map_or(i64::MAX, micros)
         ];
+
         let mut span = names(search);
         if span.0.is_empty() {
             of_trace.add("t.end_us - t.start_us BETWEEN ? AND ?", range);
@@ -72,11 +76,13 @@ impl Query {
             span.add("s.duration_us BETWEEN ? AND ?", range);
             of_spans.add(&format!("EXISTS ({SPANS_OF_TRACE}{})", span.0), span.1);
         }
+
         for (key, value) in &search.attributes {
             let has = format!(
                 "instr(s.attributes, ?) AND (instr(s.attributes, ?) OR {IN_ARRAY}) OR instr(s.events, ?)
                     OR s.resource IN (SELECT id FROM resources WHERE instr(attributes, ?))"
             );
+
             let (pair, key) = (
                 attributes::pattern(key, value),
                 attributes::key_pattern(key),
@@ -85,6 +91,7 @@ impl Query {
                 [&key[..], b"["].concat(),
                 serde_json::Value::from(&**value).to_string(),
             );
+
             of_spans.add(
                 &format!("EXISTS ({SPANS_OF_TRACE} AND ({has}))"),
                 values![
@@ -97,6 +104,7 @@ impl Query {
                 ],
             );
         }
+
         Self {
             sort: search.sort,
             of_trace,
@@ -136,6 +144,7 @@ impl Query {
         } else {
             "ASC"
         };
+
         let order = format!("ORDER BY {key} {direction}, t.number {direction}");
         let source = match candidates {
             Some(count) => format!(
@@ -147,6 +156,7 @@ impl Query {
             CROSS JOIN spans root ON root.trace = t.number AND (root.start_us, root.id) =
                 (SELECT start_us, id FROM spans WHERE trace = t.number ORDER BY parent IS NOT NULL, start_us LIMIT 1)
             LEFT JOIN resources r ON r.id = root.resource {order}");
+
         let values = [
             &self.of_trace.1[..],
             &self.of_spans.1,
@@ -166,12 +176,14 @@ fn names(search: &Search) -> Conditions {
             values![&search.service],
         );
     }
+
     if !search.version.is_empty() {
         span.add(
             "s.resource IN (SELECT id FROM resources WHERE instr(attributes, ?))",
             values![attributes::pattern(VERSION, &search.version)],
         );
     }
+
     let words = search
         .name
         .strip_prefix('"')

@@ -43,10 +43,12 @@ impl Store {
             check_service(&search.service, &self.services().await?)?;
         }
         self.check_version(search).await?;
+
         let mut query = Query::new(search, now_ms);
         if !search.id.is_empty() {
             query.select(ids::trace(&search.id)?);
         }
+
         if !search.after.is_empty() {
             self.continue_after(&mut query, search).await?;
         }
@@ -63,6 +65,7 @@ impl Store {
         if search.version.is_empty() {
             return Ok(());
         }
+
         let select =
             "SELECT 1 FROM resources WHERE ? IN ('', service) AND instr(attributes, ?) LIMIT 1";
         let values = values![
@@ -88,11 +91,13 @@ impl Store {
             .database
             .query(&select, values![&ids::trace(id)?[..]])
             .await?;
+
         let gone = || {
             invalid(format!(
                 "the collector no longer has the trace {id}; go back to the first page"
             ))
         };
+
         match rows.first() {
             Some(last) => query.begin_after(last.integer(0)?, last.integer(1)?),
             None => query.begin_after(
@@ -130,6 +135,7 @@ impl Store {
         let trace = TraceRow::select("FROM traces WHERE id = ?");
         let trace = self.database.query(&trace, values![&id[..]]).await?;
         let trace = TraceRow::first(&trace)?.ok_or_else(|| missing(id))?;
+
         let (lines, logs_omitted) = self.logs(id).await?;
         let build = move || {
             let services = Resource::all(&services)?.into_iter();
@@ -181,10 +187,12 @@ fn check(search: &Search, now_ms: i64) -> Result<usize> {
     if search.max_duration.is_some() && search.min_duration > search.max_duration {
         return Err(invalid("the minimum duration is above the maximum"));
     }
+
     let recent_ms = search.period.map(|it| now_ms - millis(it));
     if search.until_ms.is_some() && recent_ms.max(search.since_ms) > search.until_ms {
         return Err(invalid("the time range ends before it begins"));
     }
+
     match search.limit.unwrap_or(RESULTS_DEFAULT) {
         limit @ 1..=RESULTS_MAX => Ok(limit),
         _ => Err(invalid(format!("the limit must be 1 to {RESULTS_MAX}"))),
@@ -195,6 +203,7 @@ fn check_service(name: &str, known: &[String]) -> Result<()> {
     if known.iter().any(|it| it == name) {
         return Ok(());
     }
+
     let part = name.to_lowercase();
     let similar = known
         .iter()
@@ -208,6 +217,7 @@ fn check_service(name: &str, known: &[String]) -> Result<()> {
             known[..known.len().min(SUGGESTIONS_MAX)].join(", ")
         ),
     };
+
     Err(invalid(format!(
         "the collector has no spans of the service {name}; {hint}"
     )))
@@ -299,11 +309,13 @@ fn details(row: &SqlRow) -> Result<SpanDetails> {
         offset_us: offset.parse().unwrap_or_default(),
         attributes,
     };
+
     let link = |(trace, span, attributes)| Link {
         trace,
         span,
         attributes,
     };
+
     let items = |bytes: &[u8]| attributes::read_items(bytes).into_iter();
     Ok(SpanDetails {
         id: format!("{:016x}", row.id),

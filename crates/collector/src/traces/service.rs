@@ -78,6 +78,7 @@ pub(crate) async fn without_file(
     let Some(file) = file.filter(|file| file.is_file()) else {
         return Err(error);
     };
+
     let cause = error.to_string();
     let error = unavailable(
         &file,
@@ -87,6 +88,7 @@ pub(crate) async fn without_file(
         "{}; it refuses all requests until it is restarted",
         error.message()
     );
+
     let refuse = |protocol: Protocol| {
         let error = error.clone();
         any(move || ready(protocol.error_response(error.clone())))
@@ -94,6 +96,7 @@ pub(crate) async fn without_file(
     let http = HTTP_PATHS.iter().fold(Router::new(), |it, path| {
         it.route(path, refuse(Protocol::Http))
     });
+
     let grpc = grpc_paths().fold(Router::new(), |it, path| {
         it.route(path, refuse(Protocol::Grpc))
     });
@@ -109,9 +112,11 @@ fn accept_agents(mut service: Service, http: Router, grpc: Router) -> Service {
         },
         route: Some(TIME_LIMIT),
     };
+
     for path in grpc_paths().chain(HTTP_PATHS) {
         service = service.access(path, Access::Public);
     }
+
     service
         .grpc(TraceService(grpc.clone()))
         .http(http.merge(grpc))

@@ -148,6 +148,7 @@ impl Store {
             ];
             tx.execute(upsert, values).await?;
         }
+
         tx.insert_rows(NEW_SPANS, chunk.spans).await?;
         tx.commit().await
     }
@@ -217,12 +218,15 @@ impl Store {
         let Some(last) = SpanKey::first(&rows)? else {
             return Ok(false);
         };
+
         let (trace, start_us, id) = (last.trace, last.start_us, last.id);
         let spans = "DELETE FROM spans WHERE (trace, start_us, id) <= (?, ?, ?)";
+
         // A request can be committed some time after it got its time.
         let resources = "DELETE FROM resources
             WHERE received_ms < COALESCE((SELECT received_ms - 60000 FROM traces ORDER BY number LIMIT 1), 1 << 62)";
         self.limit_wal().await?;
+
         let mut tx = self.database.begin().await?;
         tx.execute(spans, values![trace, start_us, id]).await?;
         tx.execute("DELETE FROM traces WHERE number <= ?", values![trace])

@@ -47,6 +47,7 @@ impl Collector {
             Duration::from_secs(60),
         ));
         let ingest = Ingest::new(store.clone(), History::new(Duration::from_secs(10)));
+
         let closing = CancellationToken::new();
         let routes = receive::http_routes(&ingest).merge(receive::grpc_routes(&ingest, &closing));
         Self {
@@ -146,6 +147,7 @@ async fn each_condition_selects_its_traces() {
     failed["name"] = "Заказ [1]".into();
     failed["events"] =
         json!([{"name": "exception", "attributes": attributes(&[("type", "Boom")])}]);
+
     let shop = [
         span(
             [1, 10, 0, 2],
@@ -154,10 +156,12 @@ async fn each_condition_selects_its_traces() {
         ),
         span([2, 90, 0, 2], "POST /tea", &[("j", "é")]),
     ];
+
     let other = [failed, span([3, 50, 0, 2], "GET /", &[])];
     collector
         .add(&[group("catena-shop", &shop), group("b", &other)])
         .await;
+
     let millis = |millis: u32| json!({"secs": millis / 1000, "nanos": millis % 1000 * 1_000_000});
     for (search, expected) in [
         (json!({}), &[3, 2, 1][..]),
@@ -192,11 +196,13 @@ async fn each_condition_selects_its_traces() {
             .await;
         assert_eq!(found, expected, "{search}");
     }
+
     let found = &collector.store.search(&Search::default(), 0).await.unwrap()[1];
     assert_eq!(
         (&*found.name, found.spans, found.errors, found.duration_us),
         ("POST /tea", 2, 1, 90_000)
     );
+
     let search = serde_json::from_value(json!({"service": "shop"})).unwrap();
     let error = collector.store.search(&search, 0).await.unwrap_err();
     assert!(
@@ -208,6 +214,7 @@ async fn each_condition_selects_its_traces() {
 #[tokio::test]
 async fn pages_have_each_trace_once_in_every_order() {
     let collector = Collector::new().await;
+
     // Many traces have the same start or duration. Those of the new version are the shortest.
     let spans = |traces: std::ops::Range<u64>, millis: u64| {
         Vec::from_iter(traces.map(|trace| {
@@ -219,6 +226,7 @@ async fn pages_have_each_trace_once_in_every_order() {
     let mut new = group("a", &spans(1..8, 1));
     new["resource"]["attributes"] = attributes(&[("service.name", "a"), ("service.version", "2")]);
     collector.add(&[new, group("a", &spans(8..2100, 5))]).await;
+
     let search = |sort: &str, after: String| {
         let search = json!({"version": "2", "sort": sort, "after": after, "limit": 2});
         serde_json::from_value::<Search>(search).unwrap()
@@ -240,6 +248,7 @@ async fn pages_have_each_trace_once_in_every_order() {
         }
         assert_eq!(found, expected, "{sort}");
     }
+
     for (search, problem) in [
         (json!({"after": "f".repeat(32)}), "no longer has the trace"),
         (json!({"version": "3"}), "service.version=3"),
@@ -269,10 +278,12 @@ async fn valid_spans_are_kept_once_and_without_secrets() {
         ),
         ("url.query", "page=2"),
     ];
+
     let mut valid = span([1, 1, 0, 2], "GET /r?token=hush", &secrets);
     valid["status"] = Value::Null;
     valid["events"] = json!([{"name": "login", "timeUnixNano": "1000002000", "attributes": attributes(&[("password", "hush")])}]);
     valid["links"] = json!([{"traceId": "AB".repeat(16), "spanId": "cd".repeat(8), "attributes": [{"key": "l", "value": {"arrayValue": {}}}]}]);
+
     for _repeated in 0..2 {
         let (status, answer) = collector
             .send(&[group("a", &[valid.clone(), span([1, 0, 0, 2], "", &[])])])
@@ -282,10 +293,12 @@ async fn valid_spans_are_kept_once_and_without_secrets() {
             (200, &json!("1"))
         );
     }
+
     assert_eq!(
         collector.store.search(&Search::default(), 0).await.unwrap()[0].spans,
         1
     );
+
     let span = collector.store.span(1_u128.to_be_bytes(), 1).await.unwrap();
     assert!(!format!("{span:?}").contains("hush"), "{span:?}");
     assert_eq!(
@@ -297,6 +310,7 @@ async fn valid_spans_are_kept_once_and_without_secrets() {
         span.attributes["exception.message"],
         "Get \"postgres://(hidden)@h/db\": no /a?b=1, ann@b.c"
     );
+
     assert_eq!(
         (&*span.events[0].name, span.events[0].offset_us),
         ("login", 2)
@@ -317,6 +331,7 @@ async fn each_encoding_is_read_and_bad_requests_are_refused() {
     };
     let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
     gzip.write_all(&message(3)).unwrap();
+
     for (path, kind, body, status) in [
         (HTTP_PATH, "application/x-protobuf", message(1), 200),
         (GRPC_PATH, "application/grpc", frame(0, message(2)), 200),
@@ -356,6 +371,7 @@ async fn odd_values_and_spellings_lose_no_span() {
         )]
     };
     let text = |trace| json!({"resourceSpans": groups(trace)}).to_string();
+
     let latin1 = |bytes: Vec<u8>| {
         let at = bytes.windows(4).position(|it| it == b"caf~").unwrap();
         [&bytes[..at + 3], b"\xe9", &bytes[at + 4..]].concat()
@@ -364,6 +380,7 @@ async fn odd_values_and_spellings_lose_no_span() {
         .replace("Spans", "_spans")
         .replace("Id", "_id")
         .replace("Value", "_value");
+
     for (trace, (kind, body, expected)) in (1_u128..).zip([
         (
             "x-protobuf",
@@ -512,6 +529,7 @@ fn only_figures_that_no_report_has_are_derived() {
             ],
         ),
     ];
+
     let expected = [
         ("go", Kind::Consume, ""),
         ("go", Kind::Wait, "py"),
@@ -522,6 +540,7 @@ fn only_figures_that_no_report_has_are_derived() {
         ("py", Kind::Cache, "redis"),
         ("py", Kind::Publish, "queue"),
     ];
+
     for order in [[0, 1, 2, 3], [3, 2, 1, 0]] {
         let (mut calls, mut series) = (Calls::default(), Vec::new());
         for index in order {

@@ -23,9 +23,11 @@ pub(super) fn arrange(mut spans: Vec<Placed>, lines: Vec<StoredLine>, received_m
     roots.sort_by_key(|root| spans[*root].parent.is_some());
     clocks::correct(&mut spans, &order(&roots, &children), received_ms * 1000);
     roots.sort_by_key(|root| (spans[*root].start_us, *root));
+
     for children in &mut children {
         children.sort_by_key(|child| spans[*child].start_us);
     }
+
     let start_us = spans.iter().map(|span| span.start_us).min().unwrap_or(0);
     let end_us = spans.iter().map(Placed::end_us).max().unwrap_or(0);
     let mut logs = Vec::new();
@@ -39,6 +41,7 @@ pub(super) fn arrange(mut spans: Vec<Placed>, lines: Vec<StoredLine>, received_m
         line.offset_us += row.as_ref().map_or(0, |row| row.clock_us) - start_us;
         row.map_or(&mut logs, |row| &mut row.logs).push(line);
     }
+
     let (mut rows, mut depths) = (Vec::with_capacity(spans.len()), vec![0; spans.len()]);
     for (index, parent) in order(&roots, &children) {
         let span = &spans[index];
@@ -51,6 +54,7 @@ pub(super) fn arrange(mut spans: Vec<Placed>, lines: Vec<StoredLine>, received_m
             ..span.row.clone()
         });
     }
+
     Trace {
         start_us,
         duration_us: end_us - start_us,
@@ -91,6 +95,7 @@ fn order(roots: &[usize], children: &[Vec<usize>]) -> Vec<(usize, Option<usize>)
         Vec::with_capacity(children.len()),
         vec![false; children.len()],
     );
+
     // Spans that no root reaches are in a cycle, or below one.
     for root in roots.iter().copied().chain(0..children.len()) {
         let mut stack = vec![(root, None)];
@@ -142,6 +147,7 @@ mod tests {
                     ..Row::default()
                 },
             });
+
         let rows = arrange(spans.collect(), Vec::new(), 0).rows.into_iter();
         let mark = |row: &Row| if row.is_orphan { "?" } else { "" };
         rows.map(|row| format!("{}{} {} {}", row.id, mark(&row), row.depth, row.self_us))

@@ -104,6 +104,7 @@ impl Applier {
             let history = startup.fallbacks.histories.entry(id.name.clone());
             history.or_insert_with(History::unknown);
         }
+
         let empty = Snapshot {
             documents: DocumentSet::default(),
             tree: Value::Null,
@@ -113,6 +114,7 @@ impl Applier {
             value: None,
             documents: BTreeSet::new(),
         };
+
         let mut applier = Self {
             rejections: BTreeMap::new(),
             current: Arc::new(ArcSwap::from_pointee(empty)),
@@ -131,6 +133,7 @@ impl Applier {
             is_closed: false,
             latest,
         };
+
         match applier.prepare(&applier.latest) {
             Ok(change) => applier.commit(change),
             Err(error) => {
@@ -177,9 +180,11 @@ impl Applier {
             }
             self.fallbacks.histories = histories;
         }
+
         for document in replaced {
             self.fallbacks.remember(Arc::new(document));
         }
+
         let has_changed = self.apply_or_retry(Source::Store, documents, retries);
         self.is_store_unread = false;
         has_changed
@@ -213,6 +218,7 @@ impl Applier {
             }
             return;
         }
+
         // A document that was rejected earlier may be the cause, so the changed documents are tried
         // with only the documents in effect.
         let mut documents = self.applied_documents();
@@ -224,6 +230,7 @@ impl Applier {
             let latest = latest.filter(|(other, _)| other.is_same_document(id));
             documents.extend(latest.map(|(id, document)| (id.clone(), document.clone())));
         }
+
         match self.prepare(&documents) {
             Ok(change) => self.commit(change),
             Err(error) => {
@@ -231,6 +238,7 @@ impl Applier {
                 self.rejections.extend(errors);
             }
         }
+
         // The files of a directory change together, but stored documents are published one by one.
         if source == Source::Store
             && let Some(partial) = self.search(&self.applied_documents(), true, &|_| Ok(()))
@@ -247,6 +255,7 @@ impl Applier {
     ) -> Result<AnyWatchedValue> {
         self.watched.retain(|value| value.strong_count() > 0);
         check_limit("watched values", self.watched.len() + 1, WATCHED_VALUES_MAX)?;
+
         let watched = match create(&self.current.load()) {
             Ok(created) => created,
             Err(error) if self.is_confirmed => return Err(error),
@@ -260,9 +269,11 @@ impl Applier {
                 created
             }
         };
+
         if self.is_closed {
             watched.shared.close();
         }
+
         // The handle is weak, so the value is dropped with its last reader.
         self.watched.push(Arc::downgrade(&watched.shared));
         Ok(watched)
@@ -347,6 +358,7 @@ impl Applier {
         let current = self.current.load();
         let applied = &current.documents.0;
         let ids: BTreeSet<_> = applied.keys().chain(self.latest.keys()).collect();
+
         let state = |id: &DocumentId| {
             let in_effect = applied.get(id);
             let version = self.latest.get(id).map_or(0, |document| document.version);
@@ -361,6 +373,7 @@ impl Applier {
             };
             DocumentState { version, outcome }
         };
+
         ids.into_iter()
             .map(|id| ((id.layer, id.name.clone()), state(id)))
             .collect()
@@ -399,6 +412,7 @@ impl Applier {
             .filter(|id| source.owns(id))
             .cloned()
             .collect();
+
         let mut changed = BTreeSet::new();
         for document in documents {
             let id = document.id.clone();
@@ -413,6 +427,7 @@ impl Applier {
                 changed.insert(id);
             }
         }
+
         for id in removed {
             self.latest.remove(&id);
             if stored_version(&self.latest, &id.name).is_none() {
@@ -437,6 +452,7 @@ impl Applier {
         for (id, document) in documents {
             parsed.0.insert(id.clone(), parse(document)?);
         }
+
         let tree = match self.unsealer.is_dry_run {
             true => tree::resolve_known(&parsed.merged())?,
             false => tree::resolve(&parsed.merged())?,
@@ -445,6 +461,7 @@ impl Applier {
             documents: parsed,
             tree,
         };
+
         let current = self.current.load();
         let mut updates = Vec::new();
         for value in self.watched.iter().filter_map(Weak::upgrade) {
@@ -462,6 +479,7 @@ impl Applier {
         if let Some(applied) = applied.filter(|parsed| parsed.document == *document) {
             return Ok(applied.clone());
         }
+
         let parsed = ParsedDocument::parse(document.clone(), &self.unsealer)?;
         let is_map = |version: &Arc<Document>| {
             let parsed = ParsedDocument::parse(version.clone(), &self.unsealer);
@@ -519,6 +537,7 @@ impl Applier {
         let is_stored = |document: &Arc<Document>| document.id.layer.is_stored();
         let (stored, local): (Vec<_>, Vec<_>) = base.values().cloned().partition(is_stored);
         let with_local = |stored: Vec<_>| by_id(stored.into_iter().chain(local.iter().cloned()));
+
         let last_good = &self.fallbacks.last_good;
         let all = self.latest.values().chain(&stored).chain(last_good);
         let all = all.filter(|document| is_stored(document));
@@ -528,6 +547,7 @@ impl Applier {
             self.fallbacks
                 .candidates(name, latest, stored_version(base, name))
         });
+
         // Each version is parsed once. The candidates keep the addresses in use.
         let mut parsed = HashMap::new();
         let mut selection = Selection::new(candidates.collect(), |stored| {
@@ -537,11 +557,13 @@ impl Applier {
             })?;
             accepts(&change.snapshot)
         });
+
         if is_base_valid {
             selection.choose(&stored);
         } else if !selection.find_valid(last_good) {
             return None;
         }
+
         let (chosen, errors) = selection.improve();
         let change = self.prepare(&with_local(chosen)).ok()?;
         Some(PartialChange { change, errors })
@@ -550,6 +572,7 @@ impl Applier {
     fn commit_partial(&mut self, partial: PartialChange) {
         self.commit(partial.change);
         self.rejections.retain(|id, _| !id.layer.is_stored());
+
         let applied = self.applied_documents();
         for (name, error) in partial.errors {
             let is_starting = !self.is_confirmed || self.is_store_unread;

@@ -39,6 +39,7 @@ fn looks_like_settings(document: &Document, known_keys: &[&String]) -> bool {
         let mut known_keys = known_keys.iter();
         known_keys.any(|known| known.eq_ignore_ascii_case(first))
     };
+
     // JSON is also YAML.
     let formats = [Format::Yaml, Format::Toml, Format::Properties];
     formats.into_iter().any(|format| {

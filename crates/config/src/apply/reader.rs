@@ -90,11 +90,13 @@ impl Reader<'_> {
             Err(error) if self.may_depend_on_unknown_value(&error) => {}
             checked => return checked,
         }
+
         // The parser has stopped at such a value. Without them, it may find faults in the rest.
         let known = Snapshot {
             documents: self.snapshot.documents.clone(),
             tree: without_unknown(&self.snapshot.tree),
         };
+
         match run(parser, &known) {
             // Only errors about the form of a single value are independent of the missing values.
             Err(error @ Error::Mistyped { found, .. })

@@ -104,6 +104,7 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
             }
             self.documents[n].chosen = 0;
         }
+
         for _ in 0..STATES_MAX {
             let documents = self.documents.iter_mut();
             let present = documents.filter(|candidates| candidates.chosen().is_some());
@@ -115,6 +116,7 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
                 return true;
             }
         }
+
         [&[], last_good].into_iter().any(|wanted| {
             self.choose(wanted);
             self.check().is_ok()
@@ -131,6 +133,7 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
                 has_improved |= self.improve_document(n);
             }
         }
+
         let chosen = self.chosen();
         let documents = self.documents.into_iter();
         let rejected = documents.filter(|candidates| candidates.chosen > 0);

@@ -109,6 +109,7 @@ fn a_document_without_paths_replaces_no_settings() {
         ..document(Layer::App, name, 2, text)
     };
     let settings = document(Layer::App, "user/a.yaml", 1, "[limits]\nrate = 5");
+
     // Such a document may be for other programs of the application.
     let rules = yaml("user/rules.yaml", "- count: 6");
     let mut applier = start(vec![settings, rules.clone()]);
@@ -116,12 +117,14 @@ fn a_document_without_paths_replaces_no_settings() {
     let several = yaml("user/a.yaml", "limits: {rate: 6}\n---\nlimits: {rate: 7}\n");
     assert!(!applier.apply(Source::Store, vec![several, rules.clone()]));
     assert_eq!(watched.load().rate, 5);
+
     for (name, reason) in [("user/a.yaml", "several"), ("user/rules.yaml", "a list")] {
         let Outcome::Rejected(error) = outcome(&applier, name) else {
             panic!("{name} should be rejected")
         };
         assert!(error.to_string().contains(reason), "{error}");
     }
+
     let one = yaml("user/a.yaml", "limits: {rate: 8}");
     assert!(applier.apply(Source::Store, vec![one, rules]));
     assert_eq!(watched.load().rate, 8);
@@ -138,12 +141,14 @@ fn a_rejected_change_changes_nothing() {
         ("x = 2\n[limits]\nrate = 0", "CONFIG_INVALID"),
         ("x = 2", "CONFIG_MISSING"),
     ];
+
     for (n, (text, reason)) in bad.iter().enumerate() {
         let version = n as u64 + 2;
         assert!(
             !applier.apply(Source::Store, vec![app(version, text)]),
             "{text}"
         );
+
         let Outcome::Rejected(error) = outcome(&applier, "user/main") else {
             panic!("{text} is not rejected");
         };
@@ -155,6 +160,7 @@ fn a_rejected_change_changes_nothing() {
         assert_eq!(watched.load().rate, 5);
         assert_eq!(notify(&mut applier), 0);
     }
+
     assert!(
         !applier.apply(Source::Store, Vec::new()),
         "a deletion can be refused too"
@@ -177,12 +183,14 @@ fn a_rejected_document_does_not_block_others() {
         Source::Store,
         vec![shared(2, "y = 2"), app(2, "[limits]\nrate = '${r}'")]
     ));
+
     assert_eq!(outcome(&applier, "_shared/base"), Outcome::Applied);
     assert!(matches!(
         outcome(&applier, "user/main"),
         Outcome::Rejected(_)
     ));
     assert_eq!(watched.load().rate, 5);
+
     // The value that the rejected document refers to is added.
     assert!(applier.apply(
         Source::Store,
@@ -227,11 +235,13 @@ fn the_last_good_configuration_replaces_an_invalid_one_at_startup() {
         assert!(applier.apply(Source::Store, vec![app(3, "[limits]\nrate = 6")]));
         assert_eq!(applier.confirmed_documents().unwrap()[0].version, 3);
     }
+
     // A change without a watched value does not replace the last good configuration.
     let mut applier = start_with_last_good(vec![good.clone()], vec![good], false).unwrap();
     assert!(applier.apply(Source::Store, vec![app(2, "[limits]\nrate = 0")]));
     assert_eq!(limits(&mut applier).unwrap().load().rate, 5);
     assert!(start_with_last_good(vec![app(2, "not toml")], Vec::new(), false).is_err());
+
     let mut applier = start(vec![app(2, "[limits]\nrate = 0")]);
     assert!(limits(&mut applier).is_err());
 }
@@ -245,18 +255,22 @@ fn startup_can_continue_without_the_stores_documents() {
             let mut applier =
                 start_with_last_good(vec![own(), app(2, bad)], last_good, true).unwrap();
             assert_eq!(limits(&mut applier).unwrap().load().rate, 4);
+
             applier.confirm();
             assert!(applier.problem().unwrap().contains("user/main"));
             assert_eq!(applier.confirmed_documents(), None);
+
             let Outcome::Rejected(_) = outcome(&applier, "user/main") else {
                 panic!("{bad} is not rejected");
             };
+
             // An unchanged document stays rejected.
             assert!(!applier.apply(Source::Store, vec![app(2, bad)]));
             assert!(matches!(
                 outcome(&applier, "user/main"),
                 Outcome::Rejected(_)
             ));
+
             // The values at startup are those in effect then, not those that were rejected.
             assert!(applier.apply(Source::Store, vec![app(3, "[limits]\nrate = 7")]));
             assert_eq!(applier.problem(), None);
@@ -361,6 +375,7 @@ fn observers_are_called_in_order_and_may_panic() {
         .on_change(move |limits: &Arc<Limits>| all.lock().push(limits.rate))
         .unwrap();
     let _panics = watched.on_change(|_| panic!("an observer panics")).unwrap();
+
     for rate in 2..5 {
         applier.apply(
             Source::Store,
@@ -368,6 +383,7 @@ fn observers_are_called_in_order_and_may_panic() {
         );
         notify(&mut applier);
     }
+
     drop(keep);
     applier.apply(Source::Store, vec![app(5, "[limits]\nrate = 5")]);
     notify(&mut applier);

@@ -86,11 +86,13 @@ impl Updater {
                 is_dry_run: false,
             },
         };
+
         let applier = Applier::start(documents, startup)?;
         let report = applier.report();
         let mut rejected = report.clone();
         rejected.retain(|_, state| matches!(state.outcome, Outcome::Rejected(_)));
         log_changes(&Report::new(), &rejected);
+
         let (status, _) = watch::channel(Status {
             store: initial.state,
             report,
@@ -108,6 +110,7 @@ impl Updater {
             problem: Mutex::default(),
             warnings: Mutex::default(),
         };
+
         updater.publish_problem();
         Ok((Arc::new(updater), initial.updates))
     }
@@ -132,10 +135,12 @@ impl Updater {
                     None => return,
                 },
             }
+
             let notifications = self.state.lock().applier.take_notifications();
             for notify in notifications {
                 notify();
             }
+
             // After the observers, so that the problem ends only when they have the documents.
             self.publish_problem();
         }
@@ -197,6 +202,7 @@ impl Updater {
             self.publish_last_good(&mut state);
         }
         drop(state);
+
         self.status.send_if_modified(|status| {
             let changed = self.update_report(status);
             let is_reachable_again =

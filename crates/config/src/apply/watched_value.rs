@@ -251,6 +251,7 @@ fn create(path: Option<String>, snapshot: &Snapshot, read: Read) -> Result<AnyWa
         changes: sender,
         observers: Mutex::default(),
     });
+
     Ok(AnyWatchedValue {
         shared,
         changes,
@@ -272,6 +273,7 @@ impl SharedValue {
         if is_unchanged && self.path.is_some() {
             return Ok(None);
         }
+
         // A parser also runs for an unchanged value: its warnings may belong to other documents.
         let (value, warnings) = catch_panic(|| (self.read)(next))?;
         let value = (!is_unchanged).then_some(value);

@@ -122,11 +122,13 @@ impl ConfigCenter {
             .ok_or_else(|| not_found(name))?
             .value
             .clone();
+
         let mut stored = StoredState {
             content,
             meta: self.key_at(name, KeyKind::Meta, read_at).await?,
             schema: None,
         };
+
         let meta = match stored.matching_meta() {
             Some(meta) => meta,
             None => {
@@ -193,6 +195,7 @@ impl ConfigCenter {
             true => format!("{app}/{}", name.doc()),
             false => name.doc().to_owned(),
         };
+
         let prefix = name.app().listeners_prefix();
         let response = self.kv.range(request::get_prefix(prefix.clone())).await?;
         let mut states = parse_by_name(&response, prefix.len(), |value| {

@@ -31,6 +31,7 @@ impl ConfigCenter {
         expected: ExpectedVersion,
     ) -> Result<()> {
         self.check_writable(name).await?;
+
         // The create revision of the document that an earlier attempt has tried to delete.
         let mut created_at = None;
         for _ in 0..ATTEMPTS_MAX {
@@ -48,8 +49,10 @@ impl ConfigCenter {
             if !expects(expected)(&stored) {
                 return Err(conflict(name, &stored));
             }
+
             self.check_deletion(name).await?;
             self.complete_history(name, &stored).await?;
+
             let (no_other_deletion, record) = self.deletion_record(name, author).await?;
             let gray_rules = request::delete_prefix(name.prefix(KeyKind::Gray));
             let txn = TxnRequest {
@@ -66,11 +69,13 @@ impl ConfigCenter {
                 ],
                 failure: Vec::new(),
             };
+
             created_at = found;
             if self.send(txn).await? {
                 return Ok(());
             }
         }
+
         let (stored, _) = self.read(name).await?;
         Err(conflict(name, &stored))
     }
@@ -98,6 +103,7 @@ impl ConfigCenter {
         };
         deletions.insert(0, deletion);
         deletions.truncate(HISTORY_MAX as usize);
+
         // Cannot fail: a deletion has only strings and numbers.
         let value = serde_json::to_vec(&deletions).map_err(|_never| Error::Closed)?;
         let key = name.deletions_key();

@@ -51,6 +51,7 @@ impl ConfigCenter {
             PUBLISHED_BYTES_MAX
         };
         check_limit("bytes in a published document", content.len(), bytes_max)?;
+
         match (is_foreign, was_published) {
             (true, true) => Ok(()),
             (true, false) => check_utf8(name, format, content),

@@ -33,15 +33,18 @@ impl ConfigCenter {
         gray.check(rule)?;
         self.check_writable(name).await?;
         let key = name.gray_key(rule)?;
+
         // Cannot fail: a rule has only strings and numbers.
         let value = serde_json::to_vec(gray).map_err(|_never| Error::Closed)?;
         check_limit("bytes in a gray rule", value.len(), PUBLISHED_BYTES_MAX)?;
+
         for _ in 0..ATTEMPTS_MAX {
             let (stored, _) = self.read(name).await?;
             self.check_gray_content(name, gray, &stored).await?;
             let rules = self.gray_rules(name).await?;
             let others = rules.keys().filter(|other| *other != rule).count();
             check_limit("gray rules of a document", others + 1, RULES_MAX)?;
+
             let txn = TxnRequest {
                 compare: vec![
                     // Without its document, the rule would apply to a later document of this name.
@@ -51,10 +54,12 @@ impl ConfigCenter {
                 success: vec![request::put(key.clone(), value.clone()).op()],
                 failure: Vec::new(),
             };
+
             if self.kv.txn(txn).await?.succeeded {
                 return Ok(());
             }
         }
+
         let (stored, _) = self.read(name).await?;
         Err(conflict(name, &stored))
     }
@@ -124,6 +129,7 @@ impl ConfigCenter {
         let kv = kv.ok_or_else(|| rule_not_found(name, rule))?;
         let gray: GrayRule = serde_json::from_slice(&kv.value)
             .map_err(|_may_quote_content| rule_not_found(name, rule))?;
+
         if expected == ExpectedVersion::Any && self.has_parser(name) {
             let (stored, _) = self.read(name).await?;
             if stored
@@ -136,11 +142,13 @@ impl ConfigCenter {
                 return Err(Error::explained("", message));
             }
         }
+
         let change = Change {
             author: author.to_owned(),
             comment: format!("promote {rule}"),
             ..gray.into()
         };
+
         let delete_rule = TxnPart {
             was_published: true,
             compare: vec![request::modified_at(key.clone(), kv.mod_revision)],

@@ -53,12 +53,14 @@ impl ConfigCenter {
             let unpublished = StoredState::default().meta_or_default(name, &Bytes::new());
             entries.push(HistoryEntry::new(unpublished, None));
         }
+
         for entry in &mut entries {
             let own = deletions
                 .iter()
                 .filter(|deletion| deletion.version == entry.meta.version);
             entry.deletions = own.cloned().collect();
         }
+
         match entries.is_empty() {
             true => Err(not_found(name)),
             false => Ok(entries),
@@ -95,6 +97,7 @@ impl ConfigCenter {
                     ..request::get(name.prefix(KeyKind::History))
                 })
                 .await?;
+
             let page = response.kvs.iter().map(pb::KeyValue::view);
             entries.extend(page.filter_map(|kv| HistoryEntry::decode(&kv.value)));
             match response.kvs.last() {
@@ -102,6 +105,7 @@ impl ConfigCenter {
                 _ => break,
             }
         }
+
         hide_expired(&mut entries, unix_millis());
         Ok(entries)
     }

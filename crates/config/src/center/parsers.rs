@@ -93,6 +93,7 @@ impl ConfigCenter {
             None if app == SHARED => (app, None, Layer::Shared),
             None => (app, None, Layer::App),
         };
+
         let new = Document {
             id: DocumentId {
                 layer: if is_gray { Layer::Gray } else { layer },
@@ -104,6 +105,7 @@ impl ConfigCenter {
             version: u64::MAX,
             at_ms: u64::MAX,
         };
+
         let (mut effects, mut conditions) = (Vec::new(), Vec::new());
         let unused = self.unused(name).await;
         for parser in self.parsers.iter() {
@@ -116,6 +118,7 @@ impl ConfigCenter {
             let (stored, fallbacks) = self.read_others(scope, &mut conditions).await?;
             effects.extend(parser.dry_run(stored, fallbacks, &new)?);
         }
+
         // Plain text has no keys.
         let parsed = (format != Format::Text).then(|| format.parse(name.doc(), content).ok());
         let tree = parsed
@@ -216,10 +219,12 @@ impl AppParser {
         let Ok((applier, _watched)) = self.start(documents, Fallbacks::default()) else {
             return BTreeSet::new();
         };
+
         let rejected = applier.report().into_iter();
         let rejected = rejected.filter(|(_, state)| matches!(state.outcome, Outcome::Rejected(_)));
         let mut faults =
             BTreeSet::from_iter(rejected.map(|((_, name), _)| format!("{name} is invalid")));
+
         let (snapshot, table) = (applier.current().load_full(), &self.application);
         let mut values = vec![(table.clone(), &snapshot.tree[table])];
         while let Some((path, value)) = values.pop() {
@@ -259,6 +264,7 @@ impl AppParser {
         let mut after = stored.clone();
         after.retain(|document| document.id.name != new.id.name);
         after.push(new.clone());
+
         let (applier, _watched, warnings_before, before) = match self.start(stored, fallbacks) {
             Ok((mut applier, watched)) => {
                 let (warnings, before) = (applier.warnings(), documents(&applier));
@@ -277,6 +283,7 @@ impl AppParser {
                 Err(error) => return Err(error),
             },
         };
+
         // `_shared` may have lists for other programs.
         let is_for_others = !new.id.is_own() && applier.is_in_effect(new);
         let state = applier
@@ -287,8 +294,10 @@ impl AppParser {
         {
             return Err(error);
         }
+
         let warnings = applier.warnings();
         refuse_warnings(warnings.difference(&warnings_before), &new.id.name)?;
+
         let is_own = |warning: &&Warning| warning.document.as_ref() == Some(&new.id.name);
         let after = documents(&applier);
         Ok(Some(Effect {

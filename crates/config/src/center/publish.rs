@@ -134,6 +134,7 @@ impl ConfigCenter {
     ) -> Result<Meta> {
         check_sizes(&change)?;
         self.check_writable(name).await?;
+
         let publication = format!("{:032x}", rand::random::<u128>());
         for _ in 0..ATTEMPTS_MAX {
             let (stored, _) = self.read(name).await?;
@@ -147,9 +148,11 @@ impl ConfigCenter {
             if !condition(&stored) {
                 return Err(conflict(name, &stored));
             }
+
             if stored.content.is_none() {
                 self.check_document_count(name).await?;
             }
+
             let last = match stored.last_meta() {
                 Some(meta) => Some(meta),
                 None => self.latest(name).await?,
@@ -162,21 +165,25 @@ impl ConfigCenter {
                 &change.content,
                 extra.was_published,
             )?;
+
             let mut entry = HistoryEntry::new(meta.clone(), self.verified_author.clone());
             entry.attributes = stored.attributes();
             entry
                 .attributes
                 .extend(self.attributes.clone().unwrap_or_default());
             entry.attributes.retain(|_, value| !value.is_empty());
+
             let attribute_bytes = entry.attributes.values().map(String::len).sum();
             check_limit(
                 "bytes in the attributes of a document",
                 attribute_bytes,
                 TEXT_BYTES_MAX,
             )?;
+
             let others = self
                 .check_with_parsers(name, meta.format, &change.content, false)
                 .await?;
+
             let last_to_delete = self
                 .last_version_to_delete(name, meta.version, meta.at_ms)
                 .await?;
@@ -188,6 +195,7 @@ impl ConfigCenter {
                 last_to_delete,
                 &extra,
             )?;
+
             txn.compare.extend(others);
             if self.send(txn).await? {
                 if change.content.len() > PUBLISHED_BYTES_MAX {
@@ -196,6 +204,7 @@ impl ConfigCenter {
                 }
                 return Ok(meta);
             }
+
             // Either another publisher was faster, or this transaction succeeded earlier and its
             // response was lost. In the second case, the document has this publication's id, or the
             // history has it if the document was replaced in between.
@@ -204,6 +213,7 @@ impl ConfigCenter {
             }
             sleep(PAUSE_MAX.mul_f64(rand::random())).await;
         }
+
         let (stored, _) = self.read(name).await?;
         Err(conflict(name, &stored))
     }
@@ -301,6 +311,7 @@ fn next_meta(
         .or_else(|| last.as_ref().map(|meta| meta.format))
         .or_else(|| Format::of_file(name.doc()))
         .unwrap_or(Format::Text);
+
     Meta {
         // `last` is from the history if the document was deleted, so no version number is used
         // twice.
@@ -386,6 +397,7 @@ fn transaction(
         compare.push(request::absent(name.history_key(meta.version)));
     }
     compare.extend(extra.compare.iter().cloned());
+
     let history = encode(entry, content);
     let encoded = serde_json::to_vec(entry).ok().zip(history);
     // Cannot fail: metadata has only strings and numbers.
@@ -397,6 +409,7 @@ fn transaction(
     if content.len() <= PUBLISHED_BYTES_MAX {
         success.push(request::put(name.history_key(meta.version), history).op());
     }
+
     if last_to_delete > 0 {
         let delete_expired = DeleteRangeRequest {
             key: name.history_key(0).into(),
@@ -405,6 +418,7 @@ fn transaction(
         };
         success.push(delete_expired.op());
     }
+
     success.extend(extra.operations.iter().cloned());
     Ok(TxnRequest {
         compare,
@@ -424,6 +438,7 @@ mod tests {
             let content = Bytes::copy_from_slice(text);
             check_new_content(&name, format, &content).map_err(|error| error.to_string())
         };
+
         let utf16 =
             |text: &str| -> Vec<u8> { text.encode_utf16().flat_map(u16::to_le_bytes).collect() };
         for (format, text, reason) in [
@@ -450,11 +465,13 @@ mod tests {
             meta: None,
             schema: None,
         };
+
         let change = Change {
             content: Bytes::from_static(b"a"),
             ..Change::default()
         };
         let meta = next_meta(&name, &stored, None, &change, "4f");
+
         let extra = TxnPart::default();
         let txn = transaction(
             &name,
@@ -465,6 +482,7 @@ mod tests {
             &extra,
         )
         .unwrap();
+
         let is_new = request::absent(name.history_key(1));
         assert!(txn.compare.contains(&is_new));
     }

@@ -87,10 +87,12 @@ impl ConfigCenter {
         if main == app.app() {
             return Ok(app.clone());
         }
+
         let stored = match doc {
             Some(doc) => request::get(app.document(doc)?.key(KeyKind::Document)),
             None => request::get_prefix(app.prefix(KeyKind::Document)),
         };
+
         let count = self.kv.range(RangeRequest {
             count_only: true,
             ..stored
@@ -110,10 +112,12 @@ impl ConfigCenter {
         let Ok((stored, _)) = self.read(name).await else {
             return Vec::new();
         };
+
         let current = stored.content.as_ref().map(|it| &it.value);
         let Some(content) = change.map(|change| &change.content).or(current) else {
             return Vec::new();
         };
+
         let format = change.and_then(|change| change.format);
         let format: Format = format.unwrap_or_else(|| stored.meta_or_default(name, content).format);
         let draft = match self.draft(name, format, content, false).await {
@@ -121,6 +125,7 @@ impl ConfigCenter {
             Err(Error::Store(_)) => return Vec::new(),
             Err(error) => return vec![format!("the document is rejected: {error}")],
         };
+
         let of_parsers = draft.effects.iter().flat_map(|effect| &effect.warnings);
         let mut warnings: Vec<_> = of_parsers.cloned().collect();
         if let Err(error) = check_content(name, format, content, None) {
@@ -131,12 +136,14 @@ impl ConfigCenter {
         if let Some(reviewer) = &self.reviewer {
             warnings.extend(reviewer.warnings(&draft).await);
         }
+
         if change.is_none() && !draft.effects.is_empty() {
             let revision = stored.content.as_ref().map_or(0, |it| it.mod_revision);
             warnings.extend(self.gray_rules_before(name, revision).await.iter().map(|rule| {
                 format!("the instances of the gray rule {rule} keep its older content: abort or renew the rule")
             }));
         }
+
         warnings.sort();
         warnings.dedup();
         warnings

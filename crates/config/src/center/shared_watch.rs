@@ -103,6 +103,7 @@ impl SharedWatch {
             seen_revision: (from - 1).max(1),
             keys: Keys::new(),
         };
+
         Self {
             log,
             fastest,
@@ -170,9 +171,11 @@ impl WatchTask {
                 ..request::watch_prefix(self.prefix.clone())
             })
             .await?;
+
         let mut items = watch_items(watcher);
         self.keys = self.read_keys().await?;
         self.log.send_modify(|log| log.is_open = true);
+
         loop {
             match items.next().await.ok_or(Error::Closed)? {
                 WatchItem::Resumed => self.check_history().await?,
@@ -190,6 +193,7 @@ impl WatchTask {
                 continue;
             };
             seen_revision = kv.mod_revision;
+
             let meta = match event.kind() {
                 EventType::Put => {
                     self.keys.insert(kv.key.to_vec(), kv.mod_revision);
@@ -200,6 +204,7 @@ impl WatchTask {
                     Some(None)
                 }
             };
+
             let doc = kv.key.get(self.prefix.len()..).map(std::str::from_utf8);
             // Keys and values that cannot be parsed are left out.
             if let (Some(meta), Some(Ok(doc))) = (meta, doc) {
@@ -210,6 +215,7 @@ impl WatchTask {
                 });
             }
         }
+
         self.seen_revision = seen_revision.max(self.seen_revision);
         if !events.is_empty() {
             self.push(events).await;

@@ -119,6 +119,7 @@ impl Watch {
                 break;
             }
         }
+
         let ended = log.ended.clone();
         drop(log);
         self.shared.advance(self.position);

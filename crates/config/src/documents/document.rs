@@ -99,6 +99,7 @@ impl ParsedDocument {
         if let Some(error) = content.path_error(name) {
             return Self::from_non_map(document, content, error);
         }
+
         let tree = Arc::new(content.into_tree(name)?);
         let stored = layer.is_stored().then_some(&**name);
         let unsealed = unsealer.unseal(stored, &tree)?;

@@ -148,6 +148,7 @@ mod tests {
             document(Layer::Defaults, "defaults", &json!({"a": {"b": 1, "c": 1}})),
             document(Layer::App, "user/main", &json!({"a": {"b": 2}})),
         ]);
+
         let layers = all.explain("a.b");
         let values: Vec<_> = layers
             .iter()
@@ -188,21 +189,26 @@ mod tests {
             bytes: "port: 1\n---\nport: 2\n".into(),
             ..Document::from_tree(Layer::App, "shop/app.yaml", &json!({}))
         };
+
         let parse = |document| ParsedDocument::parse(Arc::new(document), &Unsealer::default());
         let weaker = document(Layer::Shared, "_shared/a", &json!({"port": 3, "host": "a"}));
         let mut all = documents(vec![weaker, parse(several.clone()).unwrap()]);
         assert_eq!(all.merged(), json!({"port": 3, "host": "a"}));
+
         let error = all.check_path("port").unwrap_err().to_string();
         assert!(
             error.starts_with("shop/app.yaml: several YAML documents"),
             "{error}"
         );
+
         for other in ["host", "absent", ""] {
             assert_eq!(all.check_path(other), Ok(()), "{other}");
         }
+
         let stronger = document(Layer::Flags, "flags", &json!({"port": 4}));
         all.0.insert(stronger.document.id.clone(), stronger);
         assert_eq!(all.check_path("port"), Ok(()));
+
         // A local file is for this program, so it must be readable.
         let id = crate::documents::DocumentId {
             layer: Layer::File(0),
@@ -224,6 +230,7 @@ mod tests {
                 }
                 continue;
             }
+
             // A value that is not a map hides everything below it.
             let mut parent = path;
             while let Some((above, _)) = parent.rsplit_once('.') {

@@ -239,6 +239,7 @@ mod tests {
         ] {
             assert_eq!(tree(format, text), expected, "{format:?}");
         }
+
         let properties = "server.port=8080\non: true\n";
         assert_eq!(
             tree(Format::Properties, properties),
@@ -268,12 +269,14 @@ mod tests {
             (Format::Json, format!("[\"{secret}\"")),
             (Format::Yaml, format!("<<: {secret}\n")),
         ];
+
         for (format, text) in cases {
             let error = format.parse("main", text.as_bytes()).unwrap_err();
             assert!(!error.to_string().contains(secret), "{error}");
             assert!(!format!("{error:?}").contains(secret), "{error:?}");
             assert_eq!(error.reason(), "CONFIG_UNREADABLE");
         }
+
         let error = Format::Toml.parse("main", b"a = 1\nb = ?\n").unwrap_err();
         assert!(
             matches!(error, Error::Unreadable { line: 2, .. }),
@@ -301,6 +304,7 @@ mod tests {
                 "{error}"
             );
         }
+
         // The end of a document does not begin another one.
         assert_eq!(tree(Format::Yaml, "---\na: 1\n---\n"), json!({"a": 1}));
         assert_eq!(
@@ -405,15 +409,19 @@ mod tests {
             ),
             "{error}"
         );
+
         let large = vec![b' '; DOCUMENT_BYTES_MAX + 1];
         let error = Format::Text.parse("x", &large).unwrap_err();
         assert_eq!(error.reason(), "CONFIG_TOO_LARGE");
+
         let deep = "[".repeat(100_000);
         for format in [Format::Json, Format::Yaml] {
             assert!(format.parse("x", deep.as_bytes()).is_err());
         }
+
         let deep = format!("a = {}", "[".repeat(100_000));
         assert!(Format::Toml.parse("x", deep.as_bytes()).is_err());
+
         let deep = "a.".repeat(100_000) + "a=1";
         assert!(Format::Properties.parse("x", deep.as_bytes()).is_err());
         assert!(
@@ -457,6 +465,7 @@ mod tests {
             let value = content.unwrap_or_else(|error| panic!("{text}: {error}")).into_value();
             assert_eq!(value["a"], expected, "{text}");
         }
+
         for text in ["[01e400]", "{1e400: 1}", "[1.e400]", r#"{"a": 1e400, "a": 1}"#] {
             assert!(Format::Json.parse_new("x", text.as_bytes()).is_err(), "{text}");
         }

@@ -90,6 +90,7 @@ impl GrayRule {
         if ids.contains(&identity.instance) {
             return true;
         }
+
         let has_labels = labels
             .iter()
             .all(|(label, value)| identity.labels.get(label) == Some(value));
@@ -172,16 +173,20 @@ mod tests {
         let has_labels = rule(r#"{"match":{"labels":{"zone":"a"}},"content":""}"#);
         assert!(has_labels.is_for("r", &identity("x", &[("zone", "a"), ("b", "c")])));
         assert!(!has_labels.is_for("r", &identity("x", &[("zone", "b")])));
+
         let named = rule(r#"{"match":{"ids":["x"]},"content":""}"#);
         assert!(named.is_for("r", &identity("x", &[])));
         assert!(!named.is_for("r", &identity("y", &[])));
+
         let all =
             rule(r#"{"match":{"percent":100,"labels":{"zone":"a"},"ids":["y"]},"content":""}"#);
         assert!(all.is_for("r", &identity("x", &[("zone", "a")])));
         assert!(!all.is_for("r", &identity("x", &[])));
         assert!(all.is_for("r", &identity("y", &[])));
+
         let none = rule(r#"{"match":{"percent":0},"content":""}"#);
         assert!(!(0..1000).any(|n| none.is_for("r", &identity(&n.to_string(), &[]))));
+
         let empty_match = rule(r#"{"match":{},"content":""}"#);
         assert!(!empty_match.is_for("r", &identity("x", &[])));
     }

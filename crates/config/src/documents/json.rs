@@ -52,6 +52,7 @@ fn rewrite(text: &str) -> Cow<'_, str> {
     let Ok(tokens) = Regex::new(TOKEN) else {
         return text.into();
     };
+
     let mut is_in_string = false;
     tokens.replace_all(text, |found: &Captures<'_>| match &found[0] {
         "\"" => {

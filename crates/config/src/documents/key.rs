@@ -35,6 +35,7 @@ impl AppName {
             }
             None => check_name("application", app)?,
         }
+
         Ok(Self {
             ns: ns.to_owned(),
             app: app.to_owned(),
@@ -210,6 +211,7 @@ mod tests {
             name.key(KeyKind::Schema),
             "/config-schema/v1/prod/user@eu/main.toml"
         );
+
         assert_eq!(
             name.history_key(7),
             "/config-history/v1/prod/user@eu/main.toml/00000000000000000007"
@@ -230,6 +232,7 @@ mod tests {
         for app in ["_shared", "user", "user@prod", "SEATA_GROUP", "组:a"] {
             assert!(AppName::new("prod", app).is_ok(), "{app}");
         }
+
         for app in [
             "",
             "user@",
@@ -241,6 +244,7 @@ mod tests {
         ] {
             assert!(AppName::new("prod", app).is_err(), "{app}");
         }
+
         let app = AppName::new("prod", "user").unwrap();
         for doc in ["", "a/b", "../x", ".", "a b", "a\0", &"a".repeat(257)] {
             assert!(app.document(doc).is_err(), "{doc}");

@@ -88,6 +88,7 @@ mod tests {
             schema: false,
             publication: String::new(),
         };
+
         let content = Bytes::from_static(b"\n a\nb\r\n\0");
         let encoded = encode(&meta, &content).unwrap();
         assert_eq!(decode(&encoded), Some(DocumentVersion { meta, content }));

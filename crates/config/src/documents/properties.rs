@@ -28,6 +28,7 @@ pub(super) fn parse(text: &str) -> Result<Content, ParseError> {
         if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
         }
+
         let mut logical = line.to_owned();
         let mut last = line;
         while continues(last) {
@@ -36,6 +37,7 @@ pub(super) fn parse(text: &str) -> Result<Content, ParseError> {
             last = next.trim_start_matches(WHITESPACE);
             logical.push_str(last);
         }
+
         let error = |reason| (number + 1, 1, reason);
         let (key, value) = split(&logical);
         let (key, value) = unescape(key)
@@ -45,6 +47,7 @@ pub(super) fn parse(text: &str) -> Result<Content, ParseError> {
             path_error.get_or_insert(error(NO_PATHS));
         }
     }
+
     Ok(Content {
         values: trees.into_iter().map(Value::Object).collect(),
         path_error,
@@ -139,6 +142,7 @@ pub(crate) fn insert_property(
     if key.split('.').count() > DEPTH_MAX {
         return Err("a key has more than 64 levels");
     }
+
     let (above, last) = match key.rsplit_once('.') {
         Some((above, last)) => (Some(above), last),
         None => (None, key),
@@ -148,6 +152,7 @@ pub(crate) fn insert_property(
         let below = map.entry(step).or_insert_with(|| Value::Object(Map::new()));
         map = below.as_object_mut().ok_or(KEY_CONFLICT)?;
     }
+
     if map.get(last).is_some_and(Value::is_object) {
         return Err(KEY_CONFLICT);
     }

@@ -68,6 +68,7 @@ impl Keyring {
                 column: 1,
                 reason,
             };
+
             let line = line.split('#').next().unwrap_or_default();
             for word in line.split_whitespace().map(catena_text::trim) {
                 let (id, secret) = match word.split_once(':') {
@@ -82,12 +83,14 @@ impl Keyring {
                     fault("the id of a key is 1 to 128 characters of a-z, 0-9, '-', '.' and '_'")
                 })?;
                 sealing_key.get_or_insert_with(|| id.clone());
+
                 if keys.insert(id, Key::new(&bytes)).is_some() {
                     return Err(fault("another key before it has the same id"));
                 }
                 check_limit("keys", keys.len(), KEYS_MAX)?;
             }
         }
+
         Ok(Self {
             keys: Arc::new(keys),
             sealing_key,
@@ -118,12 +121,14 @@ impl Keyring {
             fault: SealError::NO_SEALING_KEY,
         })?;
         check_limit("bytes of a secret", secret.len(), SECRET_BYTES_MAX)?;
+
         let nonce: [u8; NONCE_LEN] = rand::random();
         let mut sealed = secret.as_bytes().to_vec();
         let aad = Aad::from(format!("{name}/{path}"));
         let key = &key.sealing;
         key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), aad, &mut sealed)
             .expect("AES-GCM encrypts up to 64 GiB");
+
         let content = BASE64_STANDARD.encode([&nonce[..], &sealed].concat());
         Ok(format!("{FORMAT}{id}:{content}"))
     }
@@ -170,6 +175,7 @@ impl Keyring {
             let known = self.keys.keys().cloned().collect();
             return Err(SealError::NoKey { id, known });
         };
+
         let (nonce, sealed) = envelope.content.split_at(NONCE_LEN);
         let secret = Nonce::try_assume_unique_for_key(nonce).and_then(|nonce| {
             let mut sealed = sealed.to_vec();
@@ -178,6 +184,7 @@ impl Keyring {
                     .open_in_place(nonce, Aad::from(associated_data), &mut sealed)?;
             Ok(String::from_utf8(secret.to_vec()))
         });
+
         // Only strings are sealed, so bytes that are not UTF-8 are not a secret that was sealed
         // here.
         match secret {

@@ -107,6 +107,7 @@ fn every_failure_has_its_own_error_without_the_secret() {
         fault(opened)
     };
     let id = ours.ids().next().unwrap().to_owned();
+
     // Different keys have different ids, unless an id is given explicitly.
     let known = theirs.ids().map(str::to_owned).collect();
     let no_key = SealError::NoKey {
@@ -114,18 +115,21 @@ fn every_failure_has_its_own_error_without_the_secret() {
         known,
     };
     assert_eq!(open(&theirs, &sealed), no_key);
+
     let known = Vec::new();
     let none = SealError::NoKey {
         id: id.clone(),
         known,
     };
     assert_eq!(open(&Keyring::default(), &sealed), none);
+
     let generated = Keyring::generate();
     let other = generated.split_once(':').unwrap().1;
     let other_key_with_same_id = Keyring::parse(&format!("{id}:{other}")).unwrap();
     let failed = SealError::decryption_failed(&id);
     assert_eq!(open(&other_key_with_same_id, &sealed), failed);
     assert_eq!(open(&ours, "enc:v2:a:AAAA"), SealError::UNSUPPORTED_FORMAT);
+
     // A truncated value never unseals. If it ends within a base64 group, it is not even
     // well-formed.
     let head = FORMAT.len();
@@ -138,6 +142,7 @@ fn every_failure_has_its_own_error_without_the_secret() {
         }
     }
     assert!(damaged > 0);
+
     // The same applies to a value with one flipped bit.
     let content = BASE64_STANDARD
         .decode(&sealed[head + id.len() + 1..])
@@ -158,6 +163,7 @@ fn keys_are_parsed_from_text() {
         bare(&two)
     ));
     let keys = keys.unwrap();
+
     let id = one.split_once(':').unwrap().0;
     assert_eq!(keys.sealing_key.as_deref(), Some(id));
     assert_eq!(keys.ids().count(), 2);
@@ -166,12 +172,15 @@ fn keys_are_parsed_from_text() {
         Some(id)
     );
     assert_eq!(Keyring::parse(" \n").unwrap().ids().count(), 0);
+
     // The first key seals, and all keys unseal.
     let sealed = keys.seal(&name(), "a", "b").unwrap();
     assert!(sealed.starts_with(&format!("{FORMAT}{id}:")));
+
     let later = Keyring::parse(&format!("{two}\n{one}")).unwrap();
     let opened = unsealer(&later).unseal(Some("user/main.toml"), &json!({"a": sealed}));
     assert_eq!(opened.unwrap(), Some(json!({"a": "b"})));
+
     for (text, words) in [
         ("hunter2".to_owned(), "32 bytes"),
         (format!("\nA b:{}", bare(&one)), "line 2"),
@@ -200,6 +209,7 @@ fn sealed_values_are_masked_everywhere() {
         "a": format!(" {sealed}\n"), "list": [{"b": sealed}], "broken": "enc:v1:?",
         "other": "enc:v9:x", "plain": "enc:variable", "n": 1
     });
+
     let masked = format!("{FORMAT}{id}:***");
     let expected = json!({
         "a": masked, "list": [{"b": masked}], "broken": "enc:v1:***", "other": "enc:v1:***",
@@ -207,6 +217,7 @@ fn sealed_values_are_masked_everywhere() {
     });
     assert_eq!(mask(&tree), expected);
     assert!(check_envelopes(&json!({"a": sealed, "plain": "enc:variable"})).is_ok());
+
     let error = check_envelopes(&json!({"a": [sealed, "enc:v1:x:AA=="]})).unwrap_err();
     assert_eq!(error.reason(), "CONFIG_SEALED");
     assert!(
@@ -214,6 +225,7 @@ fn sealed_values_are_masked_everywhere() {
             .to_string()
             .starts_with("a.1 is not a complete sealed value")
     );
+
     let whole = check_envelopes(&json!("enc:v1:x")).unwrap_err().to_string();
     assert!(whole.starts_with("the document is not"), "{whole}");
 }

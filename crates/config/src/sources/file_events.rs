@@ -43,6 +43,7 @@ fn add_watch(events: &pipe::Receiver, path: &Path) -> io::Result<()> {
         true => path,
         false => parent(path),
     };
+
     let flags = WatchFlags::CREATE
         | WatchFlags::CLOSE_WRITE
         | WatchFlags::MOVED_TO
@@ -51,13 +52,16 @@ fn add_watch(events: &pipe::Receiver, path: &Path) -> io::Result<()> {
         | WatchFlags::DELETE_SELF
         | WatchFlags::MOVE_SELF
         | WatchFlags::ONLYDIR;
+
     // Replacing a symbolic link in the path, as in `current/conf`, is an event of the link's
     // directory. If this directory cannot be watched, all other changes are still noticed.
     for link in directory.ancestors().filter(|path| path.is_symlink()) {
         let _watched = inotify::add_watch(events, parent(link), flags);
     }
+
     // After the links, so that a link that is replaced in the meantime causes an event.
     inotify::add_watch(events, directory, flags)?;
+
     // If the file is itself a link, the file behind it can change in another directory.
     if path.is_file()
         && let Ok(target) = path.read_link()

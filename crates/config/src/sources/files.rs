@@ -37,6 +37,7 @@ pub(crate) fn read(layer: Layer, path: &Path) -> Result<Vec<Document>> {
         let document = read_file(layer, path).map_err(file_error)?;
         return Ok(vec![document]);
     }
+
     let mut paths = Vec::new();
     for entry in fs::read_dir(path).map_err(file_error)? {
         let entry = entry.map_err(file_error)?.path();
@@ -45,6 +46,7 @@ pub(crate) fn read(layer: Layer, path: &Path) -> Result<Vec<Document>> {
         }
         check_limit("documents in a directory", paths.len(), FILES_MAX)?;
     }
+
     paths.sort();
     let mut documents = Vec::new();
     for path in paths {
@@ -76,11 +78,13 @@ fn read_file(layer: Layer, path: &Path) -> io::Result<Document> {
             "the file extension must be .toml, .yaml, .yml, .json, .properties or .txt",
         )
     })?;
+
     let mut bytes = Vec::new();
     // One byte more than the limit, so that a larger file is refused instead of truncated.
     File::open(path)?
         .take(DOCUMENT_BYTES_MAX as u64 + 1)
         .read_to_end(&mut bytes)?;
+
     Ok(Document {
         id: DocumentId {
             layer,
@@ -105,6 +109,7 @@ pub(crate) async fn follow(layer: Layer, path: PathBuf, updates: mpsc::Sender<So
             },
             () = updates.closed() => return,
         };
+
         // Each error is logged, so it is sent once and not after each attempt.
         if sent_error.as_ref() != Some(&error) {
             let update = SourceUpdate::Unavailable(Source::Layer(layer), error.clone());
@@ -113,6 +118,7 @@ pub(crate) async fn follow(layer: Layer, path: PathBuf, updates: mpsc::Sender<So
             }
             sent_error = Some(error);
         }
+
         tokio::select! {
             () = sleep(RETRY_INTERVAL) => {}
             () = updates.closed() => return,
@@ -136,12 +142,14 @@ async fn follow_events(
         if let Some(events) = &events {
             events.watch(path).map_err(file_error)?;
         }
+
         let documents = read_in_background(layer, path).await?;
         let sent = fingerprint(&documents);
         let update = SourceUpdate::Documents(Source::Layer(layer), documents);
         if updates.send(update).await.is_err() {
             return Ok(());
         }
+
         *sent_error = None;
         match &events {
             Some(events) => events.changed().await.map_err(file_error)?,
@@ -204,6 +212,7 @@ mod tests {
             let expected = expected.map(|(name, text)| ((*name).to_owned(), (*text).to_owned()));
             found.eq(expected)
         };
+
         let found = async {
             loop {
                 match updates.recv().await.expect("the follower is still running") {
@@ -212,6 +221,7 @@ mod tests {
                 }
             }
         };
+
         timeout(TIMEOUT, found)
             .await
             .expect("the change should be noticed");
@@ -225,10 +235,12 @@ mod tests {
         let (sender, mut updates) = mpsc::channel(4);
         let task = catena_util::task::spawn(follow(LAYER, dir.path().to_owned(), sender));
         until(&mut updates, &[("b.toml", "b = 1")]).await;
+
         // Temporary files of editors are not documents.
         for name in ["a.toml~", ".a.toml.swp", "4913", ".hidden.toml", "README"] {
             fs::write(at(name), "x = ").unwrap();
         }
+
         fs::write(at("a.YAML"), "a: 1").unwrap();
         until(&mut updates, &[("a.YAML", "a: 1"), ("b.toml", "b = 1")]).await;
         fs::write(at("new"), "b = 2").unwrap();
@@ -245,6 +257,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         fs::write(at("a.toml"), "a = 1").unwrap();
+
         let (sender, mut updates) = mpsc::channel(4);
         let path = dir.path().to_owned();
         let task = catena_util::task::spawn(async move {
@@ -252,6 +265,7 @@ mod tests {
         });
         until(&mut updates, &[("a.toml", "a = 1")]).await;
         assert!(timeout(3 * POLL_INTERVAL, updates.recv()).await.is_err());
+
         fs::write(at("a.toml"), "a = 2").unwrap();
         until(&mut updates, &[("a.toml", "a = 2")]).await;
         fs::rename(at("a.toml"), at("b.toml")).unwrap();
@@ -265,17 +279,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         fs::write(at("app.toml"), "a = 1").unwrap();
+
         let (sender, mut updates) = mpsc::channel(4);
         let task = catena_util::task::spawn(follow(LAYER, at("app.toml"), sender));
         until(&mut updates, &[("app.toml", "a = 1")]).await;
+
         for n in 2..5 {
             let text = format!("a = {n}");
             fs::write(at(".app.toml.new"), &text).unwrap();
             fs::rename(at(".app.toml.new"), at("app.toml")).unwrap();
             until(&mut updates, &[("app.toml", &text)]).await;
         }
+
         // A missing file is reported as unavailable, and is read again when it reappears.
         fs::remove_file(at("app.toml")).unwrap();
+
         let unavailable =
             async { while !matches!(updates.recv().await, Some(SourceUpdate::Unavailable(..))) {} };
         timeout(TIMEOUT, unavailable).await.unwrap();
@@ -310,9 +328,11 @@ mod tests {
             fs::create_dir(at(version)).unwrap();
             fs::write(at(version).join("app.toml"), text).unwrap();
         }
+
         let link = |to: &str, name: &str| std::os::unix::fs::symlink(to, at(name)).unwrap();
         link("v1", "..data");
         link("..data/app.toml", "app.toml");
+
         let (sender, mut updates) = mpsc::channel(4);
         let task = catena_util::task::spawn(follow(LAYER, dir.path().to_owned(), sender));
         until(&mut updates, &[("app.toml", "a = 1")]).await;
@@ -333,6 +353,7 @@ mod tests {
                 fs::write(at(version).join(file), text).unwrap();
             }
         }
+
         let link_to = |version: &str| {
             std::os::unix::fs::symlink(version, at("new")).unwrap();
             fs::rename(at("new"), at("current")).unwrap();
@@ -357,9 +378,11 @@ mod tests {
             fs::create_dir(at(name)).unwrap();
         }
         fs::write(at("opt/shop.toml"), "a = 1").unwrap();
+
         let link = |to: &str, name: &str| std::os::unix::fs::symlink(to, at(name)).unwrap();
         link("opt/shop.toml", "shop.toml");
         link("../shop.toml", "etc/app.toml");
+
         let (sender, mut updates) = mpsc::channel(4);
         let task = catena_util::task::spawn(follow(LAYER, at("etc/app.toml"), sender));
         until(&mut updates, &[("app.toml", "a = 1")]).await;

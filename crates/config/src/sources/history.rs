@@ -119,6 +119,7 @@ impl HistoryReader<'_> {
         if !self.is_complete(&versions) {
             ignore_permanent(self.read_publications(kv, &mut versions).await)?;
         }
+
         if !self.is_complete(&versions) {
             let mut reached = self.key.mod_revision;
             ignore_permanent(self.read_revisions(kv, &mut versions, &mut reached).await)?;
@@ -129,6 +130,7 @@ impl HistoryReader<'_> {
                 versions = versions.split_off(&reached);
             }
         }
+
         let history = History {
             is_complete: self.is_complete(&versions),
             versions: versions.into_values().rev().map(Arc::new).collect(),
@@ -153,11 +155,13 @@ impl HistoryReader<'_> {
                 sort_target: SortTarget::Key.into(),
                 ..request::get(prefix.clone())
             };
+
             let page = kv.range(page).await?;
             for entry in page.kvs.iter().map(KeyValue::view) {
                 if entry.mod_revision < self.key.create_revision {
                     return Ok(());
                 }
+
                 if entry.mod_revision < self.key.mod_revision
                     && let Some(published) = decode(&entry.value)
                 {
@@ -171,6 +175,7 @@ impl HistoryReader<'_> {
                     versions.insert(entry.mod_revision, version);
                 }
             }
+
             match page.kvs.last() {
                 Some(last) if page.more => end = last.key(),
                 _ => break,
@@ -192,6 +197,7 @@ impl HistoryReader<'_> {
             if self.is_complete(versions) || is_full(newest.collect::<Vec<_>>().into_iter()) {
                 break;
             }
+
             let before = RangeRequest {
                 revision: *reached - 1,
                 ..request::get(key.clone())
@@ -199,6 +205,7 @@ impl HistoryReader<'_> {
             let Some(found) = kv.range(before).await?.kvs.first().map(KeyValue::view) else {
                 break;
             };
+
             *reached = found.mod_revision;
             versions.entry(*reached).or_insert_with(|| Document {
                 id: self.latest.id.clone(),

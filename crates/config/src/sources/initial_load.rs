@@ -64,11 +64,13 @@ impl InitialLoad {
             stored: StoredDocuments::empty_at(last_good.position),
             next_revisions: Vec::new(),
         };
+
         tasks.spawn(watcher.run(sender.clone()).boxed());
         let startup_timeout = match has_last_good {
             true => options.patience,
             false => options.cold_patience,
         };
+
         let mut cause = Error::Store(catena_client::Error::Deadline);
         let first = timeout(startup_timeout, async {
             loop {
@@ -81,6 +83,7 @@ impl InitialLoad {
             }
         })
         .await;
+
         let (update, state) = match first {
             Ok(first) => (first?, StoreState::Followed),
             Err(_elapsed) if has_last_good || options.begins_without => {
@@ -89,6 +92,7 @@ impl InitialLoad {
                     false => "starting without its documents",
                 };
                 warn!(error = %cause, "cannot read the configuration from the store; {start}");
+
                 let documents = last_good.documents.iter();
                 let documents = documents.map(|document| (**document).clone());
                 let update = StoreUpdate {
@@ -105,6 +109,7 @@ impl InitialLoad {
                 });
             }
         };
+
         Ok(Self {
             updates,
             documents: update.documents,
@@ -146,6 +151,7 @@ fn constant_documents(options: &ConfigOptions) -> Result<Vec<Document>> {
         Value::Null => Value::Object(Map::new()),
         defaults => defaults.clone(),
     };
+
     let tree = |what, pairs: &[(String, String)]| {
         let pairs = pairs.iter();
         tree_of_pairs(
@@ -153,6 +159,7 @@ fn constant_documents(options: &ConfigOptions) -> Result<Vec<Document>> {
             pairs.map(|(path, value)| (path.clone(), value.as_str())),
         )
     };
+
     let environment = tree("variable", &options.environment)?;
     let flags = tree("flag", &options.flags)?;
     Ok(vec![

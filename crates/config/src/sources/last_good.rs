@@ -63,6 +63,7 @@ pub(crate) fn load(path: &Path) -> Result<Option<LastGood>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(Error::file(path, error)),
     };
+
     let saved: SavedConfig = serde_json::from_slice(&bytes)
         .ok()
         .filter(|saved: &SavedConfig| saved.format_version == FORMAT_VERSION)
@@ -70,6 +71,7 @@ pub(crate) fn load(path: &Path) -> Result<Option<LastGood>> {
             let reason = "the file is damaged, or this release does not support its format";
             Error::file(path, reason)
         })?;
+
     let document = |saved: SavedDocument| {
         Arc::new(Document {
             id: DocumentId {
@@ -82,6 +84,7 @@ pub(crate) fn load(path: &Path) -> Result<Option<LastGood>> {
             at_ms: saved.at_ms,
         })
     };
+
     Ok(Some(LastGood {
         sequence: 0,
         position: saved.position,
@@ -133,6 +136,7 @@ fn write(path: &Path, last_good: &LastGood) -> io::Result<()> {
                 .into_owned(),
         },
     };
+
     let saved = SavedConfig {
         format_version: FORMAT_VERSION,
         position: last_good.position,
@@ -166,6 +170,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("last-good.json");
         assert!(load(&path).unwrap().is_none());
+
         let writer = LastGoodWriter::new(path.clone());
         for version in 1..3 {
             let document = Document {
@@ -178,6 +183,7 @@ mod tests {
                 version,
                 at_ms: 1,
             };
+
             let last_good = LastGood {
                 sequence: version,
                 position: StorePosition {
@@ -186,18 +192,21 @@ mod tests {
                 },
                 documents: vec![Arc::new(document)],
             };
+
             writer.save(&last_good).unwrap();
             let loaded = load(&path).unwrap().unwrap();
             assert_eq!(loaded.position, last_good.position);
             assert_eq!(loaded.documents, last_good.documents);
         }
         writer.save(&LastGood::default()).unwrap();
+
         let loaded = load(&path).unwrap().unwrap();
         assert_eq!(
             loaded.documents.len(),
             1,
             "an older configuration does not replace a newer one"
         );
+
         let mode = fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
     }

@@ -95,6 +95,7 @@ impl StoreWatcher {
             if self.stored.position != position {
                 backoff.reset();
             }
+
             match ended {
                 Ok(()) | Err(Interruption::ReceiverDropped) => return,
                 Err(Interruption::Resync) => {
@@ -108,6 +109,7 @@ impl StoreWatcher {
                     }
                 }
             }
+
             tokio::select! {
                 () = sleep(backoff.pause(&mut rand::rng())) => {}
                 () = updates.closed() => return,
@@ -121,9 +123,11 @@ impl StoreWatcher {
             let histories = self.read_all().await?;
             self.send_documents(updates, Some(histories)).await?;
         }
+
         let mut watches = self.watch().await?;
         // Sent even if nothing has changed: it tells the receiver that the store is reachable.
         self.send_documents(updates, None).await?;
+
         loop {
             let (index, response) = tokio::select! {
                 next = watches.next() => next.ok_or(Interruption::Resync)?,
@@ -173,6 +177,7 @@ impl StoreWatcher {
         let read = read_scope(&*self.kv, &self.scope, &READ_KINDS).await;
         let (mut stored, histories) = read.map_err(|error| self.interrupted_by(error))?;
         let position = stored.position;
+
         if self.stored.is_lost_in(&stored) {
             info!("the store has lost configuration documents; this process keeps using them");
             let known = self.stored.documents(&self.scope);
@@ -183,6 +188,7 @@ impl StoreWatcher {
             // Documents that were lost earlier stay in use until the store changes them.
             stored.carry_over_lost(&self.scope, std::mem::take(&mut self.stored));
         }
+
         self.last_run.clear();
         self.stored = stored;
         self.next_revisions = vec![position.revision + 1; self.keys(&WATCHED_KINDS).count()];
@@ -222,6 +228,7 @@ impl StoreWatcher {
         let Some((app, kind)) = self.keys(&WATCHED_KINDS).nth(index) else {
             return Ok(());
         };
+
         let prefix = self.prefix(app, kind).len();
         let events = response.events.iter();
         let events: Vec<_> = events
@@ -233,6 +240,7 @@ impl StoreWatcher {
                 let Some(suffix) = key_suffix(kv, prefix) else {
                     continue;
                 };
+
                 let key = ParsedKey { app, kind, suffix };
                 let doc = document_name(suffix);
                 match document {
@@ -249,18 +257,21 @@ impl StoreWatcher {
                         self.stored.remove(&document, kv.mod_revision);
                     }
                 }
+
                 match (event, kind) {
                     // Inserted or removed above.
                     (_, KeyKind::Document) => {}
                     (EventType::Delete, _) => self.stored.remove(&key, kv.mod_revision),
                     (EventType::Put, _) => self.stored.insert(&key, kv),
                 }
+
                 self.stored.forget_lost(&self.scope, &key);
                 let position = &mut self.stored.position;
                 position.revision = position.revision.max(kv.mod_revision);
                 self.send_documents(updates, None).await?;
             }
         }
+
         // Only advanced when all events have been applied. After a failure, events may be processed
         // twice, with the same result.
         let seen = match events.last() {
@@ -292,6 +303,7 @@ impl StoreWatcher {
             let response = kv.range(range).await?;
             Ok(response.kvs.first().map(pb::KeyValue::view))
         };
+
         let pairs = events.iter().map(|(_, kv)| {
             let doc = document_name(key_suffix(kv, prefix).unwrap_or_default());
             let [document, meta] = prefixes.each_ref();
@@ -300,6 +312,7 @@ impl StoreWatcher {
                 read(meta, doc, kv.mod_revision),
             )
         });
+
         let pairs = try_join_all(pairs).await;
         pairs.map_err(|error| self.interrupted_by(error))
     }
@@ -367,6 +380,7 @@ async fn read_scope(
             if stored.position.revision == 0 {
                 stored.position = StorePosition::of(&response.header.unwrap_or_default());
             }
+
             for kv in response.kvs.iter().map(pb::KeyValue::view) {
                 if let Some(suffix) = key_suffix(&kv, prefix.len()) {
                     stored.insert(&ParsedKey { app, kind, suffix }, &kv);
@@ -374,6 +388,7 @@ async fn read_scope(
             }
         }
     }
+
     let mut histories = Histories::new();
     let mut readers = stored.history_readers(scope);
     while !readers.is_empty() {

@@ -145,6 +145,7 @@ impl StoredDocuments {
         let Some((doc, rule)) = key.suffix.split_once('/') else {
             return;
         };
+
         match serde_json::from_slice(&kv.value) {
             Ok(parsed) => {
                 let rules = self
@@ -283,6 +284,7 @@ impl StoredDocuments {
             };
             documents.insert(document.id.clone(), document);
         }
+
         for (id, document) in &self.lost {
             documents.insert(id.clone(), document.clone());
         }
@@ -427,6 +429,7 @@ mod tests {
         let mut stored = StoredDocuments::default();
         stored.insert(&key(1, KeyKind::Document, "main"), &kv("for all", 5));
         stored.insert(&key(1, KeyKind::Meta, "main"), &meta(4, 5));
+
         let rule = |priority: i32, content: &str| {
             kv(
                 &format!(
@@ -435,6 +438,7 @@ mod tests {
                 6,
             )
         };
+
         stored.insert(&key(1, KeyKind::Gray, "main/b"), &rule(1, "b"));
         stored.insert(&key(1, KeyKind::Gray, "main/c"), &rule(2, "c"));
         stored.insert(&key(1, KeyKind::Gray, "main/a"), &rule(1, "a"));
@@ -444,6 +448,7 @@ mod tests {
             applied(&stored, "y"),
             [(Layer::App, "for all".to_owned(), 4)]
         );
+
         stored.remove(&key(1, KeyKind::Gray, "main/c"), 8);
         assert_eq!(applied(&stored, "x"), [(Layer::Gray, "a".to_owned(), 4)]);
         stored.remove(&key(1, KeyKind::Document, "main"), 4);
@@ -500,6 +505,7 @@ mod tests {
         };
         let mut stored = StoredDocuments::empty_at(position(9));
         stored.insert_document(1, "main", &kv("five", 9), Some(&meta(5, 9)));
+
         let mut same = stored.clone();
         same.position = position(20);
         same.insert_document(1, "main", &kv("six", 15), Some(&meta(6, 15)));
@@ -510,6 +516,7 @@ mod tests {
             "revisions after the position are not compared"
         );
         assert!(!stored.has_diverged(1, "deleted", &meta(6, 5)));
+
         for (version, revision) in [(2, 7), (2, 9)] {
             let mut other = StoredDocuments::empty_at(position(20));
             let meta = meta(version, revision);

@@ -545,6 +545,7 @@ mod tests {
             addresses: vec!["127.0.0.1".parse().unwrap()],
             names: BTreeMap::from([("a".to_owned(), -1)]),
         };
+
         assert_eq!(read, expected);
         assert_eq!(get::<String>(&tree, "server.port").unwrap(), "8_080");
         assert_eq!(get::<Option<u8>>(&tree, "nowhere").unwrap(), None);
@@ -611,11 +612,14 @@ mod tests {
             let error = get::<Server>(&json!({"a": value}), "a").unwrap_err();
             assert_eq!(error.to_string(), format!("a: {map}, found {found}"));
         }
+
         let tree = json!({"a": null, "\u{1b}": 1});
         let error = get::<Vec<u8>>(&tree, "a").unwrap_err();
         assert_eq!(error.to_string(), "a: expected a list, found nothing");
+
         let error = get::<u8>(&tree, "a.b.c").unwrap_err();
         assert_eq!(error.to_string(), "a: expected a map, found nothing");
+
         let error = get::<Mode>(&tree, "\u{1b}").unwrap_err().to_string();
         assert_eq!(
             error,
@@ -670,21 +674,26 @@ mod tests {
             ),
             ("other", json!("hunter2"), "server.other: unknown key"),
         ];
+
         for (key, value, text) in cases {
             let mut tree = json!({"server": server()});
             tree["server"][key] = value;
             let error = get::<Server>(&tree, "server").unwrap_err();
             assert_eq!(error.to_string(), text);
         }
+
         let mut tree = json!({"server": server()});
         tree["server"].as_object_mut().unwrap().remove("port");
         let error = get::<Server>(&tree, "server").unwrap_err();
         assert_eq!(error.to_string(), "server.port is not configured");
+
         let error = get::<Server>(&tree, "client").unwrap_err();
         assert_eq!(error.to_string(), "client is not configured");
+
         let hosts = json!({"hosts": {"127.0.0.1": "a", "localhost": "b"}});
         let error = get::<BTreeMap<IpAddr, String>>(&hosts, "hosts").unwrap_err();
         assert_eq!(error.to_string(), "hosts.localhost: invalid value");
+
         let error = get::<Untagged>(&json!({"id": [1]}), "id").unwrap_err();
         assert_eq!(error.to_string(), "id: invalid value");
     }

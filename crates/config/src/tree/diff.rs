@@ -44,6 +44,7 @@ fn compare(
     if before == after {
         return;
     }
+
     let (Some(Value::Object(old)), Some(Value::Object(new))) = (before, after) else {
         return found.push(Difference {
             path,
@@ -51,6 +52,7 @@ fn compare(
             after: after.cloned(),
         });
     };
+
     let mut keys: Vec<_> = old.keys().chain(new.keys()).collect();
     keys.sort_unstable();
     keys.dedup();

@@ -17,6 +17,7 @@ pub(crate) fn merge(tree: &mut Value, stronger: &Value) {
                     merge(weaker, value);
                 }
             }
+
             for (key, value) in entries {
                 match tree.get_mut(key) {
                     Some(weaker) => merge(weaker, value),

@@ -7,6 +7,7 @@ pub(crate) fn lookup<'a>(tree: &'a Value, path: &str) -> Option<&'a Value> {
     if path.is_empty() {
         return Some(tree);
     }
+
     match tree {
         Value::Object(map) => {
             if let Some(value) = map.get(path) {

@@ -84,6 +84,7 @@ impl Resolver<'_> {
             });
         }
         self.add_bytes(VALUE_BYTES)?;
+
         let resolved = match value {
             Value::String(text) => self.resolve_text(path, text)?,
             Value::Array(list) => {
@@ -115,6 +116,7 @@ impl Resolver<'_> {
         if !text.contains("${") {
             return Ok(Value::String(text.to_owned()));
         }
+
         let parts = parse(text).map_err(|reason| Error::BadPlaceholder {
             path: path.to_owned(),
             reason,
@@ -122,6 +124,7 @@ impl Resolver<'_> {
         if let [Part::Placeholder { key, default }] = parts[..] {
             return self.resolve_placeholder(path, key, default);
         }
+
         let mut joined = String::new();
         for part in parts {
             match part {
@@ -160,6 +163,7 @@ impl Resolver<'_> {
                 chain: chain.join(" -> "),
             });
         }
+
         let found = tree::lookup(self.tree, key).filter(|value| !value.is_null());
         match (found, default.or(self.missing)) {
             (Some(found), _) => {
@@ -202,6 +206,7 @@ fn parse(text: &str) -> Result<Vec<Part<'_>>, &'static str> {
         if at > 0 {
             parts.push(Part::Literal(&rest[..at]));
         }
+
         let inner = &rest[at + 2..];
         let end = closing_brace(inner).ok_or("`${` without `}`")?;
         let (key, default) = match inner[..end].split_once(':') {
@@ -214,6 +219,7 @@ fn parse(text: &str) -> Result<Vec<Part<'_>>, &'static str> {
         parts.push(Part::Placeholder { key, default });
         rest = &inner[end + 1..];
     }
+
     if !rest.is_empty() {
         parts.push(Part::Literal(rest));
     }
@@ -252,6 +258,7 @@ mod tests {
             "escaped": "$${host} costs $5", "empty": "${missing:}", "colons": "${missing:a:b}", "null": null,
             "of_null": "${null:default}"
         });
+
         assert_eq!(
             resolve(&tree).unwrap(),
             json!({
@@ -274,6 +281,7 @@ mod tests {
             (json!({"a": {"b": "${a}"}}), "a -> a"),
             (json!({"a": "${x:${a}}"}), "a -> a"),
         ];
+
         for (tree, chain) in cases {
             let error = resolve(&tree).unwrap_err();
             assert_eq!(

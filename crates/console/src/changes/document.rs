@@ -86,6 +86,7 @@ async fn plan_step<'a>(
         @if let Step::Delete = step { (losses(current)) }
         (diff(&visible(&name, before.as_bytes()), &visible(&name, after.as_bytes())))
     };
+
     if !matches!(step, Step::Abort(_)) {
         let checked = step.run(&console.store.documents, &name, user, expected);
         checked
@@ -95,6 +96,7 @@ async fn plan_step<'a>(
                 None => document_error(error),
             })?;
     }
+
     if !matches!(step, Step::Abort(_) | Step::Delete) {
         let change = Change {
             content: after.into(),
@@ -103,11 +105,13 @@ async fn plan_step<'a>(
         let warnings = warnings(console, &name, Some(&change)).await;
         preview = html! { (warnings) (preview) };
     }
+
     let object = format!("{}/{}", name.app().app(), name.doc());
     let rules = RangeRequest {
         keys_only: true,
         ..request::get_prefix(format!("/config-gray/v1/{name}/"))
     };
+
     let rules = console.store.range(rules).await?;
     let rules = Vec::from_iter(rules.iter().map(|kv| kv.mod_revision));
     Ok(Plan {
@@ -251,6 +255,7 @@ fn gray_rule(content: String, params: &Params) -> Result<GrayRule> {
             .transpose()?,
         ids: catena_text::list(&ids).map(str::to_owned).collect(),
     };
+
     if matches == GrayMatch::default() {
         let text = t(
             "a canary needs a percentage, labels or instances",
@@ -258,6 +263,7 @@ fn gray_rule(content: String, params: &Params) -> Result<GrayRule> {
         );
         return Err(invalid(text));
     }
+
     Ok(GrayRule {
         priority: 0,
         matches,

@@ -32,6 +32,7 @@ pub(crate) async fn handle(
         let outcome = request::plan(console, user, &params)?.run.await?;
         return Ok(outcome.details.unwrap_or_default());
     }
+
     user.check_may_change()
         .inspect_err(|_| note_change(&format!("console-{action:.32}"), &params.text("key")))?;
     if !console.store.has_quorum() {
@@ -41,10 +42,12 @@ pub(crate) async fn handle(
         );
         return Err(unavailable(text));
     }
+
     let mut plan = plan(console, user, &action, &params).await?;
     if let Some(id) = crate::namespace::open() {
         plan.object = format!("{id}/{}", plan.object);
     }
+
     let mut hasher = DefaultHasher::new();
     (&params, &plan.state).hash(&mut hasher);
     let fingerprint = format!("{:016x}", hasher.finish());
@@ -55,11 +58,13 @@ pub(crate) async fn handle(
         return Err(changed());
     }
     note_change(&format!("console-{action}"), &hide(&plan.object));
+
     let record = change_log::begin(console, &user.name, &action, &plan.object).await?;
     let outcome = plan.run.await;
     record
         .finish(console, outcome.as_ref().map(|it| &*it.summary))
         .await;
+
     let Outcome { summary, details } = outcome?;
     Ok(details.unwrap_or_else(
         || html! { p.done { (action_title(&action)) " " (plan.object) ": " (summary) } },

@@ -31,6 +31,7 @@ pub(super) async fn plan<'a>(
     let instance = instances.iter().find(|instance| instance.id == id);
     let instance = instance.ok_or_else(|| not_found(&id))?;
     let object = format!("{}/{id}", instance.service);
+
     let key = override_key(&console.store.registry_namespace()?, &instance.service, &id);
     let stored = console.store.get(key.clone()).await?;
     let revision = stored.as_ref().map_or(0, |kv| kv.mod_revision);
@@ -42,18 +43,21 @@ pub(super) async fn plan<'a>(
         expires: false,
         ..before
     };
+
     if action == "reset" && revision == 0 {
         return Err(invalid(t(
             "the instance has no override",
             "该实例没有覆盖设置",
         )));
     }
+
     let value = serde_json::to_string(&after).map_err(Error::internal)?;
     let result = change
         .weight
         .filter(|_| action == "weight")
         .map(|it| it.to_string())
         .unwrap_or_default();
+
     // `Registry::set_override` has no condition.
     let txn = TxnRequest {
         compare: vec![request::modified_at(key.clone(), revision)],
@@ -63,6 +67,7 @@ pub(super) async fn plan<'a>(
         }],
         failure: Vec::new(),
     };
+
     let others = instances
         .iter()
         .filter(|it| it.id != id && it.is_callable());
@@ -101,6 +106,7 @@ fn next_override(
         "weight" => change.weight = Some(params.number("weight")?),
         _ => change = Override::default(),
     }
+
     match change.weight.is_some_and(|weight| weight > WEIGHT_MAX) {
         true => Err(invalid(t(
             "a weight is from 0 to 10,000",

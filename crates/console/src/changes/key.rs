@@ -34,6 +34,7 @@ pub(super) async fn plan<'a>(
     if params.number::<i64>("base")? != revision {
         return Err(changed());
     }
+
     let before = check_value(stored.as_ref().map_or(&[], |kv| &kv.value))?;
     let (after, operation) = match deletes {
         true if revision == 0 => return Err(not_found(&key)),
@@ -47,9 +48,11 @@ pub(super) async fn plan<'a>(
             (after, put.op())
         }
     };
+
     for value in [before, check_value(after.as_bytes())?] {
         store.check_no_instance(&key, value).await?;
     }
+
     // No key has this revision, so the store only checks the permission.
     part(write(console, &key, -1, operation.clone())).await?;
     let preview = html! {
@@ -60,6 +63,7 @@ pub(super) async fn plan<'a>(
         }
         (diff(&hide(before), &hide(&after)))
     };
+
     Ok(Plan {
         object: key.clone(),
         preview,

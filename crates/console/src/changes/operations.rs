@@ -42,6 +42,7 @@ pub(super) async fn repair<'a>(
             t("Its current step is retried now.", "将立即重试当前步骤。"),
         ),
     };
+
     Ok(Plan {
         object: order.id.clone(),
         preview: html! { (orders::timeline(&order)) p { (effect) } },
@@ -67,6 +68,7 @@ pub(super) async fn take_dead_letters<'a>(
             "该消费组没有死信",
         )));
     }
+
     let count = part(dead_letters::count(&*queue, &topic, &group)).await?;
     let positions = Vec::from_iter(letters.iter().map(|it| (it.partition, it.offset)));
     let replays = action == "replay";
@@ -126,6 +128,7 @@ pub(super) async fn silence<'a>(
         duration_ms: duration.as_millis().try_into().unwrap_or(u64::MAX),
     };
     silence.problem().map_or(Ok(()), |it| Err(invalid(it)))?;
+
     let incidents = part(console.collector.incidents()).await?;
     let chosen = incidents
         .iter()
@@ -138,6 +141,7 @@ pub(super) async fn silence<'a>(
                 .as_ref()
                 .is_none_or(|name| *name == it.service)
     });
+
     Ok(Plan {
         object: alerts::subject(silence.incident, silence.service.as_deref()),
         preview: html! {

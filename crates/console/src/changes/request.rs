@@ -39,6 +39,7 @@ pub(super) fn plan<'a>(console: &'a Console, user: &User, params: &Params) -> Re
     let request = build(user, params, &trace)?;
     let (method, url) = (request.method(), console.gateway.url()?);
     let (path, headers, body) = (request.uri(), params.text("headers"), params.text("body"));
+
     // The configuration API returns documents in several encodings, which `hide` does not know.
     let lower = percent_encoding::percent_decode_str(path.path())
         .decode_utf8_lossy()
@@ -74,6 +75,7 @@ fn build(user: &User, params: &Params, trace: &str) -> Result<Request<Bytes>> {
             "请把路径中的 {name} 替换为实际的值",
         )));
     }
+
     let path = path
         .parse::<PathAndQuery>()
         .ok()
@@ -85,6 +87,7 @@ fn build(user: &User, params: &Params, trace: &str) -> Result<Request<Bytes>> {
         ))
     })?;
     let mut request = Request::builder().method(&*method).uri(path);
+
     let body = params.text("body");
     if method != "GET" || !body.is_empty() {
         request = request.header(header::CONTENT_TYPE, "application/json");
@@ -92,6 +95,7 @@ fn build(user: &User, params: &Params, trace: &str) -> Result<Request<Bytes>> {
     if let Some(token) = &user.token {
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
+
     let parent = format!("00-{trace}-{:016x}-01", rand::random::<u64>() | 1);
     let request = request
         .header("traceparent", parent)
@@ -121,6 +125,7 @@ fn parse_header(line: &str) -> Result<(HeaderName, HeaderValue)> {
             "请求头的格式为 NAME: VALUE",
         ))
     })?;
+
     let own = [
         "content-length",
         "transfer-encoding",
@@ -128,6 +133,7 @@ fn parse_header(line: &str) -> Result<(HeaderName, HeaderValue)> {
         "upgrade",
         "traceparent",
     ];
+
     match own.contains(&name.as_str()) {
         true => Err(invalid(format!(
             "{name}: {}",
@@ -148,6 +154,7 @@ fn show(response: &Response<PartialBody>, took: Duration, trace: &str) -> Markup
     } else {
         Tone::Bad
     };
+
     html! {
         div data-response {
             p.row {

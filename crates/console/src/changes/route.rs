@@ -34,11 +34,13 @@ pub(super) async fn add_route<'a>(
         "service"
     };
     route[kind] = target.into();
+
     for name in ["host", "rewrite", "timeout"] {
         if !params.text(name).is_empty() {
             route[name] = params.text(name).into();
         }
     }
+
     let comment = format!("add the route {}", Rule::of(&route).name());
     let current = holder(console, &[SHARED, GATEWAY], ROUTES, "routes.yaml").await?;
     let text = append(&current.text(), current.format(), ROUTES, route)?;
@@ -55,6 +57,7 @@ pub(super) async fn add_limit<'a>(
     let (text, format, tree) = (current.text(), current.format(), current.tree());
     let (policies, new) = (Rule::all(&tree, POLICIES), Rule::of(&policy));
     let comment = format!("limit {} to {}", new.name(), params.text("rate"));
+
     let same = policies
         .iter()
         .position(|it| requests(it) == requests(&new));
@@ -65,6 +68,7 @@ pub(super) async fn add_limit<'a>(
             append(&text, format, POLICIES, policy)?
         }
     };
+
     let mut plan = publication(console, user, &current, text, comment).await?;
     if same.is_none() && !policies.is_empty() {
         plan.warn(t(

@@ -38,10 +38,12 @@ pub(super) async fn plan<'a>(
 ) -> Result<Plan<'a>> {
     let service = params.text("service");
     ServiceName::lenient(&service).map_err(invalid)?;
+
     let share = match action {
         "take-back" => 0,
         _ => parse_share(&params.text("percent"))?,
     };
+
     let document = [document(console, &service, params).await?];
     let [current] = &document;
     let (mut split, index) = find_entry(&document, &service, params)?;
@@ -51,11 +53,13 @@ pub(super) async fn plan<'a>(
         .await?;
     let mut weights = weights(&mut split, index, &instances)?;
     divide(&mut weights, index, share);
+
     let text = rewrite(&split, &weights)?;
     let ratio = percent(share as f64 / WHOLE as f64);
     let comment = format!("{}: {ratio}", split.entries[index].title());
     let mut plan = publication(console, user, current, text, comment).await?;
     plan.state += &format!(" {weights:?}");
+
     let total = weights.iter().sum::<u64>() as f64;
     let rows = html! {
         @for (entry, weight) in split.entries.iter().zip(&weights) {
@@ -66,12 +70,14 @@ pub(super) async fn plan<'a>(
             }
         }
     };
+
     let titles = [
         t("Instances", "实例"),
         t("#Take calls", "#可调用"),
         t("#New share", "#新比例"),
     ];
     plan.preview = html! { (table(&titles, &rows)) (plan.preview) };
+
     let mut entries = split.entries.iter().zip(&weights);
     if !entries.any(|(entry, weight)| *weight > 0 && split.callable(entry, &instances) > 0) {
         plan.warn(t(
@@ -123,6 +129,7 @@ fn find_entry<'a>(
     if version.is_empty() {
         return Err(invalid(t("a canary needs a version", "灰度需要指定版本")));
     }
+
     let ([current], pointer) = (document, upstreams_pointer(service));
     let mut split = Split::of_upstreams(current, &current.tree(), pointer, service);
     if split.entries.is_empty() {
@@ -130,6 +137,7 @@ fn find_entry<'a>(
             .entries
             .push(Entry::of(&json!({"weight": 100}), service));
     }
+
     let new = Entry::of(&json!({"version": version, "weight": 0}), service);
     let known = split
         .entries
@@ -149,10 +157,12 @@ fn weights(split: &mut Split<'_>, index: usize, instances: &Instances) -> Result
     );
     let mut written = split.weights().ok_or_else(|| invalid(text))?;
     written[index] = 0;
+
     let where_true = |is_chosen: &dyn Fn(&Entry) -> bool| {
         let entries = split.entries.iter().enumerate();
         Vec::from_iter(entries.map(|(at, it)| u64::from(at != index && is_chosen(it))))
     };
+
     let own = &split.entries[index];
     let choices = [
         written,
@@ -162,6 +172,7 @@ fn weights(split: &mut Split<'_>, index: usize, instances: &Instances) -> Result
     if let Some(weights) = choices.into_iter().find(|it| it.iter().any(|it| *it > 0)) {
         return Ok(weights);
     }
+
     let rest = Entry::of(&Value::Null, &own.service);
     let mut weights = vec![0; split.entries.len()];
     weights.push(1);
@@ -191,6 +202,7 @@ fn rewrite(split: &Split<'_>, weights: &[u64]) -> Result<String> {
         current.format(),
         current.tree(),
     );
+
     for (index, (entry, weight)) in split.entries.iter().zip(weights).enumerate() {
         let mut table = json!({"weight": weight});
         if split.route.is_some() {
@@ -199,6 +211,7 @@ fn rewrite(split: &Split<'_>, weights: &[u64]) -> Result<String> {
         if let Some(version) = &entry.selector.version {
             table["version"] = json!(version);
         }
+
         let pointer = format!("{list}/{index}");
         text = match tree.pointer(&pointer) {
             None => append(&text, format, list, table)?,

@@ -23,15 +23,18 @@ pub(super) fn set(text: &str, format: Format, pointer: &str, value: &Value) -> R
     let path = Vec::from_iter(pointer.split('/').skip(1).map(unescape));
     let mut expected = format.tree("", text.as_bytes()).map_err(|_| refused())?;
     *slot(&mut expected, &path).ok_or_else(refused)? = value.clone();
+
     let body = text.trim_start_matches('\u{feff}');
     let editor = Editor { text: body, format };
     let (part, mut new) = editor.edit(&path, value).ok_or_else(refused)?;
     if text.contains("\r\n") {
         new = new.replace('\n', "\r\n");
     }
+
     let mark = text.len() - body.len();
     let part = part.start + mark..part.end + mark;
     text.get(part.clone()).ok_or_else(refused)?;
+
     let text = splice(text, part, &new)?;
     let is_right = format
         .tree("", text.as_bytes())
@@ -116,6 +119,7 @@ fn yaml_node<'a>(
         }
         _ => return yaml_node(events, end),
     };
+
     let mut children = Vec::<Node>::new();
     while let Some(first) = yaml_node(events, end) {
         children.push(match is_list {
@@ -132,6 +136,7 @@ fn yaml_node<'a>(
                 } else {
                     value.span
                 };
+
                 Node {
                     key: first.key,
                     start: first.start,
@@ -141,11 +146,13 @@ fn yaml_node<'a>(
             }
         });
     }
+
     span.end = if is_block {
         children.last()?.span.end
     } else {
         *end
     };
+
     Some(Node {
         key: String::new(),
         start: span.start,
@@ -164,6 +171,7 @@ fn toml_node(text: &str, key: String, start: usize, value: &Spanned<DeValue<'_>>
         span,
         ..Node::default()
     };
+
     match value.get_ref() {
         DeValue::Table(table) => {
             node.children = toml_entries(text, table);
@@ -230,6 +238,7 @@ impl Editor<'_> {
             }
             Format::Properties | Format::Text => return None,
         };
+
         Some(Node {
             is_block: true,
             children,
@@ -253,10 +262,12 @@ impl Editor<'_> {
         {
             (node, rest) = (child, below);
         }
+
         let nest = |keys: &[String]| {
             let keys = keys.iter().rev();
             keys.fold(value.clone(), |inner, key| json!({ key: inner }))
         };
+
         let is_flow = self.text.get(node.span.clone())?.starts_with(['[', '{']);
         let Some((key, below)) = rest.split_first().filter(|_| node.is_block || is_flow) else {
             let space = if node.span.is_empty() { " " } else { "" };
@@ -265,6 +276,7 @@ impl Editor<'_> {
                 space.to_owned() + &self.flow(&nest(rest)),
             ));
         };
+
         let entry = match node.is_list {
             true => self.flow(value),
             false => self.pair(key, &nest(below)),

@@ -33,6 +33,7 @@ pub(super) async fn page(console: &Console, user: &User) -> Result<Page> {
         part(collector.objectives()),
         part(collector.silences())
     );
+
     let content = html! {
         div {
             @match &incidents {
@@ -94,6 +95,7 @@ fn chart_link(alert: &Alert) -> Markup {
         AlertKind::Service | AlertKind::Lag | AlertKind::Outbox => "",
         _ => return Markup::default(),
     };
+
     let [since, until] = time_around(alert);
     let fields = [
         ("service", &*alert.service),
@@ -114,6 +116,7 @@ fn traces_link(alert: &Alert) -> Markup {
         AlertKind::Latency | AlertKind::LatencyForecast => ("sort", "slowest"),
         _ => return Markup::default(),
     };
+
     let [since, until] = time_around(alert);
     let fields = [
         ("service", &*alert.service),
@@ -212,6 +215,7 @@ fn cause(cause: &Cause) -> Markup {
         CauseKind::Store => (t("store", "存储"), false),
         CauseKind::Configuration => (t("configuration", "配置"), false),
     };
+
     html! {
         li {
             strong { @if is_service { a href=(link_to("service", "name", &cause.name)) { (cause.name) } } @else { (cause.name) } }
@@ -253,6 +257,7 @@ fn evidence(evidence: &Evidence) -> Markup {
 fn objectives_table(objectives: &[ObjectiveStatus]) -> Markup {
     let mut sorted = Vec::from_iter(objectives);
     sorted.sort_by(|a, b| b.burn_rate_long.total_cmp(&a.burn_rate_long));
+
     let rows = html! {
         @for objective in sorted.iter().take(OBJECTIVES_MAX) {
             tr {
@@ -265,6 +270,7 @@ fn objectives_table(objectives: &[ObjectiveStatus]) -> Markup {
             }
         }
     };
+
     table(
         &[
             t("Service", "服务"),
@@ -290,6 +296,7 @@ fn silences_table(silences: &[Silence], user: &User) -> Markup {
             }
         }
     };
+
     table(
         &[
             t("Covers", "范围"),

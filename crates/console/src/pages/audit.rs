@@ -23,6 +23,7 @@ pub(super) fn title() -> &'static str {
 pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
     // Records have the addresses of clients, and the names of keys that other pages hide.
     user.check_may_change()?;
+
     let time = |name| match params.text(name) {
         text if text.is_empty() => Ok(text),
         text => parse_time(&text).map_err(invalid),
@@ -37,6 +38,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
         until: time("until")?,
         limit: PAGE_RECORDS,
     };
+
     let found = catena_audit::search(&*console.app.kv(), &query).await;
     let found = found.map_err(unavailable)?;
     let oldest = found.records.first().filter(|_| found.has_more);
@@ -58,6 +60,7 @@ fn form(query: &Query, params: &Params) -> Markup {
         ("", t("exactly", "精确")),
         ("prefix", t("as a prefix", "前缀")),
     ];
+
     let mut results = vec![("", t("any", "全部"))];
     results.extend(Outcome::NAMES.map(|name| (name, name)));
     html! {
@@ -84,6 +87,7 @@ fn records(records: &[Record<'_>]) -> Markup {
         t("Target", "对象"),
         t("Result", "结果"),
     ];
+
     let rows = html! {
         @for record in records.iter().rev() {
             @let tone = match record.result {

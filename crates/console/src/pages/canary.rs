@@ -63,18 +63,21 @@ async fn content(
             apps.push(console.store.documents.main_name(&edge.from));
         }
     }
+
     let documents = Current::read_all(&console.store, &apps).await?;
     let splits = Split::all(&documents, service);
     let instances = console.store.instances_in(service, &splits).await?;
     if splits.is_empty() && instances.values().all(|it| it.is_empty()) {
         return Ok(Markup::default());
     }
+
     let card = Card {
         service,
         user,
         topology,
         instances,
     };
+
     Ok(html! {
         @if splits.len() > 1 {
             (notice(t("These splits apply to different calls. To roll back a canary, change every split.", "每条分流规则作用于不同的调用。撤回灰度时，请逐条撤回。")))
@@ -114,6 +117,7 @@ impl Card<'_> {
                 .or_default()
                 .push(instance);
         }
+
         let rows = html! {
             @for (version, members) in &versions {
                 tr id={ "version " (version) } {
@@ -122,6 +126,7 @@ impl Card<'_> {
                 }
             }
         };
+
         table(
             &figure_titles(&[t("Version", "版本"), t("#Take calls", "#可调用")], &[]),
             &rows,
@@ -136,6 +141,7 @@ impl Card<'_> {
             t("Share", "比例"),
             t("#Take calls", "#可调用"),
         ];
+
         html! {
             div.split id={ "split " (name) (split.pointer) } {
                 h3 {
@@ -163,11 +169,13 @@ impl Card<'_> {
             .weight
             .zip(total)
             .map(|(own, all)| own as f64 / all as f64);
+
         let (name, base, index) = (
             &split.document.name,
             split.document.revision.to_string(),
             index.to_string(),
         );
+
         let fields = [
             ("service", self.service),
             ("app", name.app().app()),
@@ -176,6 +184,7 @@ impl Card<'_> {
             ("list", &split.pointer),
             ("entry", &index),
         ];
+
         let may_change = self.user.may_change && split.is_adjustable(entry);
         html! {
             tr data-key=(index) data-version=[&entry.selector.version] {

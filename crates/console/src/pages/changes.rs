@@ -27,6 +27,7 @@ pub(super) fn entries_table(entries: &[Entry]) -> Markup {
         t("Change", "变更"),
         t("Result", "结果"),
     ];
+
     let rows = html! {
         @for entry in entries {
             tr {

@@ -43,6 +43,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     if params.text("service").is_empty() {
         return choose_service(console).await;
     }
+
     let (range, is_cut) = range(params)?;
     let selection = Selection {
         service: params.text("service"),
@@ -56,6 +57,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         part(publications(console, &selection.service, &range)),
         has_traced_version(console, &selection),
     );
+
     let content = html! {
         (form(params, &selection, chart.as_ref().unwrap_or(&Chart::default())))
         div { @if is_cut { (notice(t("A chart shows at most a day. This is the last day of the time range.", "图表最多显示一天，以下是该时间范围的最后一天。"))) } }
@@ -64,6 +66,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
             Err(error) => (problem(error)),
         }
     };
+
     let title = format!(
         "{} {} {}",
         selection.service,
@@ -111,6 +114,7 @@ async fn publications(console: &Console, service: &str, range: &Range<i64>) -> R
     let (store, prefix) = (&console.store, console.store.prefix("config-meta"));
     let mut apps = vec![service, store.documents.main_name(service), SHARED];
     apps.dedup();
+
     let prefixes = apps
         .iter()
         .flat_map(|app| ['/', '@'].map(|end| format!("{prefix}{app}{end}")));
@@ -127,13 +131,16 @@ async fn publications(console: &Console, service: &str, range: &Range<i64>) -> R
         let name = DocumentName::new(console.app.namespace(), app, doc).ok()?;
         (at_ms >= range.start).then_some((at_ms, name))
     }));
+
     changed.sort_by_key(|(at_ms, _)| (*at_ms >= range.end, -at_ms));
     changed.truncate(MARKS_MAX);
+
     let histories = try_join_all(
         changed
             .iter()
             .map(|(_, name)| store.documents.history_entries(name)),
     );
+
     let mut marks = Vec::new();
     for ((_, name), history) in changed.iter().zip(histories.await.map_err(document_error)?) {
         marks.extend(history.iter().map(|entry| publication(name, entry)));
@@ -164,12 +171,14 @@ fn form(params: &Params, selection: &Selection, chart: &Chart) -> Markup {
     if since.is_empty() && until.is_empty() {
         since += "1h";
     }
+
     let choices = [
         ("15m", t("15 min", "15 分钟")),
         ("1h", t("1 h", "1 小时")),
         ("6h", t("6 h", "6 小时")),
         ("24h", t("24 h", "24 小时")),
     ];
+
     html! {
         form.card.row {
             (hidden(&[("service", &selection.service)]))
@@ -226,12 +235,14 @@ impl View<'_> {
             link: params.link_with("version", &it.version),
         }));
         marks.sort_by_key(|it| it.at_ms);
+
         let marks = &marks[marks.len().saturating_sub(MARKS_MAX)..];
         let is_empty = self
             .chart
             .points
             .iter()
             .all(|it| it.own.count + it.of_callers.count == 0);
+
         html! {
             div { @if is_empty { (notice(t("The collector has no such requests in this time range. It keeps metrics for a day.", "采集器在此时间范围内没有这类请求。指标保留一天。"))) } }
             div {
@@ -253,6 +264,7 @@ impl View<'_> {
             Measure::Errors => ("errors", t("Errors", "错误率"), percent, 0.002),
             Measure::Latency => ("latency", t("Latency", "延迟"), millis, 1.0),
         };
+
         let column = |point: &Point| Column {
             period: point.start_ms..point.end_ms,
             link: self.traces_link(measure, point),
@@ -281,6 +293,7 @@ impl View<'_> {
                     values,
                 })
             };
+
         let own = |name, class, value| line(name, class, |it| &it.own, value);
         let callers = |name, value| line(name, "callers", |it| &it.of_callers, value);
         let (own_name, callers_name) = (t("service", "服务自身"), t("callers", "调用方"));
@@ -316,6 +329,7 @@ impl View<'_> {
             own,
             callers,
         ) = (self.selection, &point.own, &point.of_callers);
+
         let is_of_callers = match measure {
             Measure::Errors if callers.error_ratio > 0.0 => own.error_ratio == 0.0,
             Measure::Latency if callers.p95_ms > own.p99_ms.map(|it| 2.0 * it) => true,
@@ -326,6 +340,7 @@ impl View<'_> {
         } else {
             (service, own)
         };
+
         let since_ms = point.start_ms - ARRIVAL_MS - figures.p99_ms.unwrap_or(0.0) as i64;
         let (since, until) = (
             time_range::text(since_ms / 1000 * 1000),
@@ -336,6 +351,7 @@ impl View<'_> {
             ("since", since),
             ("until", until),
         ];
+
         // The names of spans have no patterns.
         if self.chart.routes.contains(route) && route != OTHER_ROUTES {
             fields.push(("name", format!("\"{route}\"")));
@@ -343,6 +359,7 @@ impl View<'_> {
         if self.has_traced_version && !is_of_callers {
             fields.push(("version", version.clone()));
         }
+
         match measure {
             Measure::Errors if figures.error_ratio > 0.0 => {
                 fields.push(("status", "error".to_owned()))
@@ -358,6 +375,7 @@ impl View<'_> {
             }
             Measure::Rate | Measure::Errors => {}
         }
+
         link(
             "traces",
             &Vec::from_iter(fields.iter().map(|(name, value)| (*name, value.as_bytes()))),

@@ -94,6 +94,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
         limit: LISTED_MAX,
         ..request::get_prefix(format!("{prefix}{app}"))
     };
+
     let keys = console.store.range(keys).await?;
     let paging = Paging::new(params, keys.len(), PAGE_ROWS)?;
     let names = Vec::from_iter(
@@ -106,6 +107,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
             .store
             .get(console.store.prefix("config-meta") + name)
     });
+
     let metas = try_join_all(metas).await?;
     let rows = html! {
         @for (name, meta) in names.iter().zip(metas) {
@@ -119,6 +121,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
             }
         }
     };
+
     let titles = [
         t("Application", "应用"),
         t("Document", "文档"),
@@ -126,6 +129,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
         t("Published", "发布时间"),
         t("Author", "作者"),
     ];
+
     let content = html! {
         (tabs("documents"))
         section.card { (table(&titles, &rows)) (paging.links) }
@@ -148,6 +152,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
             read => read.map_err(document_error),
         }
     };
+
     let listeners = async {
         center
             .document_listeners(&name)
@@ -160,6 +165,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         part(listeners),
         warnings(console, &name, None)
     );
+
     let current = current?;
     let earlier = match params.optional("version")? {
         Some(version) => Some(
@@ -167,6 +173,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         ),
         None => None,
     };
+
     let content = html! {
         @match namespace::open() {
             Some(id) => p { a href=(link_to("namespace", namespace::FIELD, &id)) { "← " (id) } },
@@ -190,6 +197,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
             }
         }
     };
+
     Ok(Page::new(
         &format!("{}/{}", name.app().app(), name.doc()),
         content,
@@ -206,6 +214,7 @@ fn editor(name: &DocumentName, current: &Current, user: &User) -> Markup {
         ),
         None => t("New document", "新建文档").to_owned(),
     };
+
     let content = html! {
         @if user.may_change && current.is_editable() {
             form.stack #editor method="post" action="preview" {
@@ -268,6 +277,7 @@ fn versions(
             }
         }
     };
+
     table(
         &[
             t("Version", "版本"),
@@ -299,6 +309,7 @@ fn followers(listeners: &BTreeMap<String, Option<ListenerState>>) -> Markup {
         it.as_ref()
             .is_some_and(|it| it.state == ListenerOutcome::Applied)
     });
+
     let rows = html! {
         @for (instance, listener) in sorted.iter().take(PAGE_ROWS) {
             tr {
@@ -317,6 +328,7 @@ fn followers(listeners: &BTreeMap<String, Option<ListenerState>>) -> Markup {
             }
         }
     };
+
     html! {
         (table(&[t("Instance", "实例"), t("State", "状态")], &rows))
         @if sorted.len() > PAGE_ROWS { p.muted { (PAGE_ROWS) " / " (sorted.len()) } }

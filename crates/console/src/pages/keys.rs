@@ -107,6 +107,7 @@ pub(super) fn entries(listing: &Listing, params: &Params) -> Markup {
             }
         }
     };
+
     html! {
         (table(&[t("Key", "键"), t("Value", "值"), t("Lease", "租约"), t("#Revision", "#修订号")], &rows))
         @if let Some(next) = &listing.next { p { a.button href=(params.link_with("from", next)) { (t("Further keys", "更多键")) } } }
@@ -119,6 +120,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     let editor = user
         .may_change
         .then(|| editor(console, key, versions.first()));
+
     let audit_link = html! {
         @if user.may_change { p { a href=(link_to("audit", "target", key)) { (t("Who has changed this key?", "谁修改过此键？")) } } }
     };
@@ -129,10 +131,12 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         let content = html! { (path(key)) (audit_link) (card(t("New key", "新建键"), &editor)) };
         return Ok(Page::new(&text(key), content));
     };
+
     let lease = match current.lease {
         0 => None,
         id => part(console.store.lease(id)).await.ok(),
     };
+
     let values = Vec::from_iter(versions.iter().map(|kv| value(kv, SHOWN_CHARS_MAX)));
     let history = html! {
         @for (index, kv) in versions.iter().enumerate() {
@@ -142,6 +146,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
             }
         }
     };
+
     let content = html! {
         (path(key))
         (audit_link)

@@ -32,6 +32,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
             (vec![id.cast_signed()], KEYS_MAX)
         }
     };
+
     let paging = Paging::new(params, ids.len(), PAGE_LEASES)?;
     let ids = &ids[paging.range];
     let reads = Vec::from_iter(ids.iter().map(|id| part(console.store.lease(*id))));
@@ -48,6 +49,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
             }
         }
     };
+
     let titles = [
         t("Lease", "租约"),
         t("Keys", "键"),

@@ -22,6 +22,7 @@ pub(super) async fn overview(console: &Console) -> Markup {
     let Some(overview) = read(console).await else {
         return Markup::default();
     };
+
     let rows = html! {
         @for (name, service) in &overview.services {
             @let (current, all) = (service.current(), service.proxies.len());
@@ -35,6 +36,7 @@ pub(super) async fn overview(console: &Console) -> Markup {
             }
         }
     };
+
     let titles = [
         t("Service", "服务"),
         t("Tokens", "令牌"),
@@ -51,6 +53,7 @@ pub(super) async fn proxies(console: &Console, service: &str) -> Markup {
     let Some(service) = overview.as_ref().and_then(|it| it.services.get(service)) else {
         return Markup::default();
     };
+
     let rows = html! {
         @for proxy in &service.proxies {
             tr {
@@ -65,6 +68,7 @@ pub(super) async fn proxies(console: &Console, service: &str) -> Markup {
             }
         }
     };
+
     let titles = [
         t("Proxy", "代理"),
         t("Program", "程序"),

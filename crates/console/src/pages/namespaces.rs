@@ -24,6 +24,7 @@ pub(super) async fn list(console: &Console, user: &User) -> Result<Page> {
     let own = console.app.namespace();
     let mut all = part(async { Ok(catena_nacos::namespace_ids(&console.app).await?) }).await?;
     all.retain(|(id, _)| access::permits(console, user, id, false));
+
     let rows = html! {
         @for (id, name) in &all {
             tr {
@@ -32,6 +33,7 @@ pub(super) async fn list(console: &Console, user: &User) -> Result<Page> {
             }
         }
     };
+
     let content = html! {
         section.card { (table(&[t("Namespace", "命名空间"), t("Name in Nacos", "在 Nacos 中的名称")], &rows)) }
         form.card.row action="namespace" { (field(t("Another namespace", "其他命名空间"), FIELD, "", "dev")) button { (t("Open", "打开")) } }
@@ -57,6 +59,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
             }
         }
     };
+
     Ok(Page::new(
         &format!("{} {id}", t("Namespace", "命名空间")),
         content,
@@ -70,6 +73,7 @@ async fn services(console: &Console, user: &User, params: &Params) -> Result<Mar
         .read_open_registry(|registry| Box::pin(async move { registry.services().await }))
         .await?;
     all.retain(|service| !service.name.as_str().starts_with("catena-"));
+
     let chosen = params.text("service");
     let instances = match chosen.is_empty() {
         true => None,
@@ -93,6 +97,7 @@ async fn documents(console: &Console, id: &str, params: &Params) -> Result<Marku
         .document_names(id)
         .await
         .map_err(document_error)?;
+
     let names = names.iter().filter_map(|name| {
         Some((
             catena_nacos::group(name.app().app(), &console.store.modules)?,

@@ -52,12 +52,14 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
         limit: Some(PAGE_ORDERS),
         ..FindOrdersRequest::default()
     };
+
     let (found, stuck, groups, runs) = tokio::join!(
         part(console.chain.orders(find)),
         part(stuck(console)),
         part(console.chain.groups()),
         part(console.chain.reconciliations()),
     );
+
     let states = OPEN_STATES
         .into_iter()
         .chain(FINAL_STATES)
@@ -74,6 +76,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
             @if !found.next_cursor.is_empty() { p { a.button href=(params.link_with("cursor", &found.next_cursor)) { (t("Older orders", "更早的订单")) } } }
         }))
     };
+
     let content = html! {
         div.columns {
             (card(t("Orders", "订单"), &orders))
@@ -100,6 +103,7 @@ fn runs_table(runs: &[Run]) -> Markup {
             }
         }
     };
+
     let titles = [
         t("Time", "时间"),
         t("#Compared orders", "#已比对订单"),
@@ -119,6 +123,7 @@ async fn stuck(console: &Console) -> Result<Vec<Order>> {
         },
         ..FindOrdersRequest::default()
     };
+
     let pages = try_join_all(OPEN_STATES.map(|state| console.chain.orders(find(state)))).await?;
     let is_old = |change: &Change| now_ms() - time_ms(change) > STUCK_AFTER_MS;
     let is_stuck =
@@ -176,6 +181,7 @@ pub(super) fn orders_table(orders: &[Order]) -> Markup {
             }
         }
     };
+
     table(
         &[
             t("Order", "订单"),
@@ -203,6 +209,7 @@ fn groups_table(groups: &[Group]) -> Markup {
             }
         }
     };
+
     table(
         &[
             t("Topic", "主题"),
@@ -236,12 +243,14 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         part(console.chain.order(&id)),
         part(console.collector.search_traces(&search))
     );
+
     let order = order?;
     let actions: &[&str] = match order.state() {
         State::Manual => &["retry", "confirm", "cancel"],
         state if OPEN_STATES.contains(&state) => &["retry"],
         _ => &[],
     };
+
     let items = html! {
         @for item in &order.items { tr { td { (item.sku) } td.number { (item.quantity) } td.number { (money(item.price_cents)) } } }
     };

@@ -48,9 +48,11 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         change_log::read(console, LAST_CHANGES),
         regions::overview(console),
     );
+
     if let Ok(incidents) = &mut incidents {
         incidents.retain(|incident| incident.resolved_ms.is_none());
     }
+
     let edge_count = topology.as_ref().map_or(0, |it| it.edges.len());
     let paging = Paging::new(params, edge_count, PAGE_EDGES)?;
     let firing = incidents.iter().flatten().flat_map(|it| &it.alerts);
@@ -61,6 +63,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
             std::cmp::Reverse(it.severity()),
         )
     });
+
     let down = checks
         .iter()
         .filter(|it| it.name == "member" && it.state == State::Failure);
@@ -111,6 +114,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
 fn health_card(checks: &[Check]) -> Markup {
     let mut checks = health::summary(checks);
     checks.retain(|it| it.name != "incident");
+
     let (good, bad): (Vec<_>, Vec<_>) = checks.into_iter().partition(|it| it.state == State::Ok);
     let (failures, warnings): (Vec<_>, Vec<_>) =
         bad.into_iter().partition(|it| it.state == State::Failure);
@@ -147,6 +151,7 @@ fn checks_table(checks: &[Check]) -> Markup {
             }
         }
     };
+
     table(
         &[t("State", "状态"), t("Check", "检查"), t("Result", "结果")],
         &rows,
@@ -166,6 +171,7 @@ fn totals(
                 .filter(|node| node.kind == NodeKind::Service),
         )
     });
+
     let errors = services.as_ref().map(|services| {
         let count: f64 = services.iter().map(|it| it.summary.count as f64).sum();
         let failed: f64 = services
@@ -174,6 +180,7 @@ fn totals(
             .sum();
         percent(failed / count.max(1.0))
     });
+
     let leader =
         cluster.and_then(|(status, members)| members.iter().find(|it| it.id == status.leader));
     let totals = [
@@ -199,6 +206,7 @@ fn totals(
             cluster.map(|it| bytes(it.0.db_size as f64)),
         ),
     ];
+
     html! {
         dl.totals { @for (title, value) in &totals { div { dt { (title) } dd { (value.as_deref().unwrap_or("–")) } } } }
     }
@@ -232,6 +240,7 @@ fn members((status, members): &Cluster, down: &[&str]) -> Markup {
             }
         }
     };
+
     html! {
         @for error in &status.errors { (notice(error)) }
         (table(&[t("Name", "名称"), t("Role", "角色"), t("Address", "地址")], &rows))

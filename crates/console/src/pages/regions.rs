@@ -18,6 +18,7 @@ pub(super) async fn overview(console: &Console) -> Markup {
     let Ok(Some(status)) = read.await else {
         return Markup::default();
     };
+
     let titles = [
         t("Region", "区域"),
         t("Health", "健康状态"),
@@ -25,6 +26,7 @@ pub(super) async fn overview(console: &Console) -> Markup {
         t("Reported down by", "报告故障的区域"),
         t("Lag of the mirror", "镜像延迟"),
     ];
+
     let rows =
         html! { @for region in status.rows() { (row(&region, region.name == status.region)) } };
     let content = html! {
@@ -41,6 +43,7 @@ fn row(region: &Row, is_own: bool) -> Markup {
         Health::Down => (Tone::Bad, "故障"),
         Health::Witness => (Tone::Plain, "见证者"),
     };
+
     html! {
         tr data-region=(region.name) {
             td { (region.name) @if is_own { " " span.muted { (t("(here)", "（本区域）")) } } }

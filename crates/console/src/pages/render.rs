@@ -81,6 +81,7 @@ pub(crate) fn sign_in(console: &Console, error: &Error) -> Page {
     if error.is(&TOKEN_MISSING) {
         catena_app::audit::note_challenge();
     }
+
     let has_accounts = console.app.authenticator().is_some_and(|it| it.has_login());
     let content = html! {
         div.narrow {
@@ -98,6 +99,7 @@ pub(crate) fn sign_in(console: &Console, error: &Error) -> Page {
             }
         }
     };
+
     Page {
         status: error.code(),
         // Otherwise, the store may only be slow to renew the tokens.

@@ -42,6 +42,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
     let mut nodes = topology.iter().flat_map(|it| &it.nodes);
     let gateway = nodes.find(|it| it.name == GATEWAY);
     let figures = gateway.map(|it| it.routes.clone()).unwrap_or_default();
+
     let routes = Rule::all(&settings, ROUTES);
     let paging = Paging::new(params, routes.len(), PAGE_ROUTES)?;
     let content = html! {
@@ -100,6 +101,7 @@ fn configured(routes: &[Rule<'_>], figures: &Figures) -> Markup {
             }
         }
     };
+
     let shares_path =
         |it: &Rule<'_>| routes.iter().filter(|other| other.path == it.path).count() > 1;
     html! {
@@ -124,6 +126,7 @@ pub(super) fn target(route: &Rule<'_>) -> Markup {
         "timeout",
         "single-writer",
     ];
+
     html! {
         @for entry in &services {
             div {
@@ -230,6 +233,7 @@ fn policies(settings: &Value, processes: &[ProcessReport]) -> Markup {
             }
         }
     };
+
     let titles = [
         t("Requests", "请求"),
         t("Limit", "限制"),
@@ -237,6 +241,7 @@ fn policies(settings: &Value, processes: &[ProcessReport]) -> Markup {
         t("#Refused", "#已拒绝"),
         t("#Waiting", "#排队中"),
     ];
+
     let sheds = settings
         .pointer("/gateway/policies/load-shedding")
         .map(text);
@@ -290,6 +295,7 @@ fn limit_form() -> Markup {
         ("user", t("each user", "每个用户")),
         ("route", t("all requests together", "所有请求合计")),
     ];
+
     let shared = [
         ("", t("each gateway", "每个网关")),
         ("true", t("all gateways together", "所有网关合计")),

@@ -33,6 +33,7 @@ pub(super) async fn decisions(console: &Console, service: &str) -> Markup {
     let Some(record) = records.first() else {
         return Markup::default();
     };
+
     let rows = html! {
         @for decision in &record.decisions {
             tr {
@@ -43,6 +44,7 @@ pub(super) async fn decisions(console: &Console, service: &str) -> Markup {
             }
         }
     };
+
     let titles = [
         t("Time", "时间"),
         t("Instances", "实例"),
@@ -67,6 +69,7 @@ fn counts(records: &[Record]) -> Markup {
             }
         }
     };
+
     let titles = [
         t("Service", "服务"),
         t("Ready", "就绪"),

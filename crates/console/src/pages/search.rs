@@ -25,6 +25,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
             "请输入要搜索的内容",
         )));
     }
+
     let order = async {
         text.parse::<u64>().map_err(invalid)?;
         console.chain.order(&text).await
@@ -35,6 +36,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         part(order),
         part(console.collector.trace(&text)),
     );
+
     let lower = text.to_lowercase();
     let services = services
         .iter()
@@ -43,6 +45,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     let services = services
         .take(SERVICES_MAX)
         .map(|name| (link_to("service", "name", name), name.clone()));
+
     let prefix = console.store.prefix("config");
     let documents = keys.iter().flat_map(|it| &it.entries).filter_map(|entry| {
         let Entry::Key(kv) = entry else { return None };
@@ -52,6 +55,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
             .split_once('/')?;
         Some((documents::link_of(app, name), format!("{app}/{name}")))
     });
+
     let trace = trace.iter().flat_map(|trace| {
         Some((
             link_to("trace", "id", &trace.id),
@@ -63,6 +67,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         (t("Services", "服务"), services.collect()),
         (t("Documents", "配置文档"), documents.collect()),
     ];
+
     let content = html! {
         @if let Ok(order) = order { (card(t("Orders", "订单"), &orders_table(&[order]))) }
         @for (title, links) in groups.iter().filter(|(_, links)| !links.is_empty()) {

@@ -62,6 +62,7 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
     );
     let (mut names, searches_all) = (names?, params.text("layouts") == "all");
     names.extend(lost.iter().cloned());
+
     if searches_all {
         let listing = console
             .store
@@ -71,6 +72,7 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
             .map_err(unavailable)?;
         names.extend(listing.services.iter().map(ToString::to_string));
     }
+
     let paging = Paging::new(params, names.len(), PAGE_SERVICES)?;
     let names = &Vec::from_iter(names)[paging.range];
     let instances = join_all(names.iter().map(|name| console.store.instances(name))).await;
@@ -84,6 +86,7 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
             }
         }
     };
+
     let content = html! {
         div { @if let Err(error) = &topology { (problem(error)) } }
         section.card {
@@ -94,6 +97,7 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
         div { (scaling) }
         div { (mesh) }
     };
+
     let page = Page::new(t("Services", "服务"), content);
     Ok(if searches_all { page.once() } else { page })
 }
@@ -116,6 +120,7 @@ fn health(instances: &[Arc<Instance>], node: Option<&Node>, is_lost: bool) -> Ma
         (callable, all) if callable < all => Tone::Warning,
         _ => Tone::Good,
     };
+
     badge(
         tone,
         &format!(
@@ -150,6 +155,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         scaling::decisions(console, &name),
         mesh::proxies(console, &name),
     );
+
     let node = node(&topology, &name);
     let canary = canary::card(console, user, &name, topology.as_ref().ok()).await;
     let paging = Paging::new(
@@ -157,6 +163,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         instances.as_ref().map_or(0, |it| it.len()),
         PAGE_INSTANCES,
     )?;
+
     let breakers = try_card(
         t("Breakers of its callers", "调用方的熔断器"),
         &processes,
@@ -165,6 +172,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     if let Ok(processes) = &mut processes {
         processes.retain(|process| process.instances.iter().any(|it| it.service == name));
     }
+
     let instances = match &instances {
         Ok(all) if all.is_empty() && lost.contains(&name) => {
             html! { p { (lost_badge()) " " a href="alerts" { (t("Alerts", "告警")) } } }
@@ -175,6 +183,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         Ok(all) => html! { (registered(&all[paging.range], node, user)) (paging.links) },
         Err(error) => problem(error),
     };
+
     let content = html! {
         p.row {
             a.button href=(link_to("charts", "service", &name)) { (t("Charts", "图表")) }
@@ -222,6 +231,7 @@ pub(super) fn registered(instances: &[Arc<Instance>], node: Option<&Node>, user:
             }
         }
     };
+
     table(
         &figure_titles(
             &[
@@ -265,6 +275,7 @@ fn routes(node: Option<&Node>) -> Markup {
             }
         }
     };
+
     table(
         &figure_titles(
             &[t("Route or topic", "路由或主题")],
@@ -293,6 +304,7 @@ fn breakers(processes: &[ProcessReport], service: &str) -> Markup {
             && it.labels.get("service").is_some_and(|it| it == service)
     });
     all.sort_by(|a, b| b.1.value.total_cmp(&a.1.value));
+
     let rows = html! {
         @for (process, metric) in all.iter().take(PAGE_INSTANCES) {
             tr {
@@ -308,6 +320,7 @@ fn breakers(processes: &[ProcessReport], service: &str) -> Markup {
             }
         }
     };
+
     table(
         &[
             t("Process", "进程"),
@@ -327,6 +340,7 @@ fn limits(processes: &[ProcessReport], service: &str) -> Markup {
         "catena_requests_in_flight" => Some(t("Requests in progress", "处理中的请求")),
         _ => None,
     };
+
     let rows = html! {
         @for process in processes.iter().take(PAGE_INSTANCES) {
             @for (metric, title) in process.metrics.iter().filter_map(|it| Some((it, title(&it.name)?))) {
@@ -338,6 +352,7 @@ fn limits(processes: &[ProcessReport], service: &str) -> Markup {
             }
         }
     };
+
     table(
         &[t("Process", "进程"), t("Gauge", "指标"), t("#Value", "#值")],
         &rows,

@@ -28,12 +28,14 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
     if !chosen.is_empty() && !services.contains(&chosen) {
         services.push(chosen.clone());
     }
+
     let any = ("", t("any", "全部"));
     let services = Vec::from_iter(
         [any]
             .into_iter()
             .chain(services.iter().map(|it| (&**it, &**it))),
     );
+
     let input = |label, name, example| field(label, name, &params.text(name), example);
     let sorts = [
         ("newest", t("newest", "最新")),
@@ -41,6 +43,7 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
         ("slowest", t("slowest", "最慢")),
         ("fastest", t("fastest", "最快")),
     ];
+
     let content = html! {
         form.card.stack {
             div.row {
@@ -63,6 +66,7 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
             (page_links(params, found.as_ref().ok()))
         }
     };
+
     let page = Page::new(t("Traces", "链路"), content);
     let is_expensive = Sort::of(&params.text("sort")).is_some_and(Sort::is_by_duration);
     Ok(if is_expensive { page.once() } else { page })
@@ -82,12 +86,14 @@ async fn find(console: &Console, params: &Params) -> Result<Found> {
     if is_backwards {
         (search.sort, search.after) = (search.sort.reversed(), before);
     }
+
     let mut traces = console.collector.search_traces(&search).await?;
     let has_more = traces.len() > RESULTS;
     traces.truncate(RESULTS);
     if is_backwards {
         traces.reverse();
     }
+
     Ok(Found {
         traces,
         has_previous: if is_backwards {
@@ -106,6 +112,7 @@ fn page_links(params: &Params, found: Option<&Found>) -> Markup {
     let first = found
         .filter(|it| it.has_previous)
         .and_then(|it| it.traces.first());
+
     let last = found
         .filter(|it| it.has_next)
         .and_then(|it| it.traces.last());
@@ -137,6 +144,7 @@ fn attributes(text: &str) -> Result<Vec<(String, String)>> {
             ))
         })?;
         let after = after.trim();
+
         let value;
         let quoted = after.strip_prefix('"').and_then(|it| {
             it.split_once("\",")
@@ -156,6 +164,7 @@ fn search(params: &Params) -> Result<Search> {
         text.map(|text| catena_text::duration(&text).map_err(invalid))
             .transpose()
     };
+
     let (now, period) = (now_ms(), duration("since").unwrap_or_default());
     Ok(Search {
         service: params.text("service"),
@@ -193,6 +202,7 @@ pub(super) fn summaries(traces: &[TraceSummary]) -> Markup {
         .max()
         .unwrap_or(0)
         .max(1);
+
     let rows = html! {
         @for trace in traces {
             tr id={ "trace " (trace.id) } {
@@ -212,6 +222,7 @@ pub(super) fn summaries(traces: &[TraceSummary]) -> Markup {
             }
         }
     };
+
     table(
         &[
             t("Start", "开始时间"),

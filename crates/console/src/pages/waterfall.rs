@@ -46,6 +46,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         }
         trace => trace?,
     };
+
     let waits = waits(&trace);
     let slowest = slowest(&trace, &waits);
     let shows_all = params.text("spans") == "all";
@@ -53,6 +54,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         |at: &usize| shows_all || !is_minor(&trace, *at) || slowest.iter().any(|it| it.0 == *at);
     let shown = Vec::from_iter((0..trace.rows.len()).filter(is_shown));
     let page_of = |at: usize| shown.partition_point(|shown| *shown < at) / PAGE_ROWS;
+
     let cause = cause(&trace.rows);
     let paging = Paging::starting_at(cause.map_or(0, page_of), params, shown.len(), PAGE_ROWS)?;
     let services = Vec::from_iter(BTreeSet::from_iter(
@@ -109,6 +111,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
             }
         }
     };
+
     let title = trace.rows.first().map(|root| hide(&root.name).into_owned());
     Ok(Page::new(&title.unwrap_or(id), content))
 }
@@ -124,6 +127,7 @@ fn cause(rows: &[Row]) -> Option<usize> {
             row.offset_us.saturating_add(row.duration_us),
         )
     };
+
     while let Some(at) = below
         .filter(|at| rows[*at].error.is_some())
         .max_by_key(rank)
@@ -204,6 +208,7 @@ fn bar(trace: &Trace, row: &Row, wait_us: i64, colour: usize, is_slowest: bool) 
         "span",
         &[("trace", trace.id.as_bytes()), ("id", row.id.as_bytes())],
     );
+
     let name = hide(&row.name);
     html! {
         details.span.slowest[is_slowest].failing[row.error.is_some()] id={ "span-" (row.id) } data-colour=(colour) {
@@ -235,6 +240,7 @@ fn log_line(line: &LogLine, depth: u32) -> Markup {
         "warn" => Tone::Warning,
         _ => Tone::Plain,
     };
+
     let (message, mut secrets) = (hide(&line.message), Secrets::default());
     let field = |(key, value): (&String, &String)| format!(" {key}={}", secrets.hide(key, value));
     let fields = String::from_iter(line.attributes.iter().map(field));
@@ -260,6 +266,7 @@ pub(crate) async fn span(console: &Console, params: &Params) -> Result<Markup> {
             .span(&params.text("trace"), &params.text("id")),
     )
     .await?;
+
     Ok(html! {
         @if let Some(error) = &span.error { p.problem { (t("Failed: ", "失败：")) (hide(error)) } }
         p { strong { (hide(&span.name)) } " " (badge(Tone::Plain, span.kind.as_str())) }

@@ -155,14 +155,17 @@ impl Chain {
         if let Some((_, queue)) = open.as_ref().filter(|(known, _)| *known == url) {
             return Ok(queue.clone());
         }
+
         // Opening would create it.
         if sqlite_file(&url).is_some_and(|file| !file.exists()) {
             let text = t("the queue is not on this machine: ", "队列不在本机：");
             return Err(unavailable(format!("{text}{url}")));
         }
+
         let mut options = Options::default();
         // The services know the retention and the size limit.
         (options.retention, options.max_bytes) = (None, u64::MAX);
+
         let queue = catena_queue::connect(&url, &options)
             .await
             .map_err(unavailable)?;
@@ -180,6 +183,7 @@ impl Chain {
         if !url.contains("***") {
             return Ok(url);
         }
+
         let own = self
             .app
             .queue_url()
@@ -196,6 +200,7 @@ impl Chain {
         let (queue, mut groups) = (self.queue().await?, Vec::new());
         let mut names = queue.topic_names().await?;
         names.retain(|name| !dead_letters::is_dead_letter_topic(name));
+
         for name in names {
             let topic = queue.topic(&name).await?.unwrap_or_default();
             for group in topic.groups.keys() {

@@ -42,6 +42,7 @@ impl Store {
         let Some((folder, _)) = rest.split_once('/') else {
             return Ok(false);
         };
+
         let others = RangeRequest {
             keys_only: true,
             ..request::get_prefix(format!("/{folder}/"))

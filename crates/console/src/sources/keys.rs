@@ -63,12 +63,14 @@ impl Store {
                     (None, _) => listing.entries.push(Entry::Key(kv)),
                 }
             }
+
             // Most of a large batch would be in one folder.
             size = 4 * (listing.entries.len() - before).max(1);
             if begun.elapsed() > LIST_TIME {
                 break;
             }
         }
+
         listing.next = cursor.next;
         Ok(listing)
     }
@@ -82,6 +84,7 @@ impl Store {
             let (mut batch, text) = (cursor.read(self, size).await?, text.clone());
             let bytes: usize = batch.iter().map(|kv| kv.value.len()).sum();
             size = (size * BATCH_BYTES / bytes.max(1)).clamp(1, BATCH_KEYS_MAX);
+
             let found = spawn_blocking(move || {
                 batch.retain(|kv| matches(kv, &text));
                 batch
@@ -94,6 +97,7 @@ impl Store {
                 listing.entries.push(Entry::Key(kv));
             }
         }
+
         listing.next = cursor.next;
         Ok(listing)
     }
@@ -103,6 +107,7 @@ impl Store {
         if key.is_empty() || closed_prefix(key).is_some() {
             return Ok(Vec::new());
         }
+
         let mut versions = Vec::from_iter(self.get(key.to_vec()).await?);
         while let Some(last) = versions.last().filter(|last| last.version > 1) {
             let earlier = RangeRequest {

@@ -47,6 +47,7 @@ impl Protected {
                 "控制台只能修改由 1 到 256 个可打印字符组成的键；请使用 `catena etcdctl`",
             )));
         };
+
         let refusal = if self.is_own(key) {
             t(
                 "this key belongs to Catena or to a service registry: change it on the page of its document or service, or with `catena ctl`",

@@ -107,6 +107,7 @@ impl<'a> Rule<'a> {
                 texts(self.settings.get(key)?).join(" ")
             ))
         });
+
         let kinds = [("headers", t("header", "请求头")), ("cookies", "cookie")];
         let others = kinds.into_iter().flat_map(|(key, title)| {
             let names = self.settings[key].as_object().into_iter().flatten();

@@ -50,6 +50,7 @@ impl<'a> Split<'a> {
                     [format!("/{GATEWAY}{own}"), ROUTES.to_owned()].map(|it| (gateways, it)),
                 );
             }
+
             for (callers, pointer) in places {
                 if tree.pointer(&pointer).is_none() || !seen.insert((callers, pointer.clone())) {
                     continue;

@@ -173,6 +173,7 @@ impl Store {
             let read = self.read_open_registry(|registry| {
                 Box::pin(async move { registry.instances(&service).await })
             });
+
             let is_built_in = |it: &Instance| {
                 it.service.as_str().starts_with("catena-")
                     || it.metadata.contains_key(built_in::LABEL)
@@ -185,6 +186,7 @@ impl Store {
                 .cloned()
                 .collect());
         }
+
         let read = async {
             self.registry()?
                 .instances(&service)

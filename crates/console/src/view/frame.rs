@@ -68,9 +68,11 @@ impl Frame<'_> {
             ("alerts", t("Alerts", "告警")),
             ("api", "API"),
         ];
+
         let sections = sections
             .into_iter()
             .filter(|(link, _)| *link != "orders" || self.has_orders);
+
         let search = match self.has_orders {
             true => t("Key, service, order or trace", "键、服务、订单或链路"),
             false => t("Key, service or trace", "键、服务或链路"),

@@ -46,6 +46,7 @@ pub(crate) fn graph(topology: &Topology) -> Markup {
         tiles.sort_by_key(|tile| std::cmp::Reverse(tile.node.summary.count));
         tiles.truncate(NODES_MAX);
     }
+
     let lines = lines(topology, &tiles);
     let heights = tiles
         .iter()
@@ -53,6 +54,7 @@ pub(crate) fn graph(topology: &Topology) -> Markup {
     let ends = Vec::from_iter(lines.iter().map(|line| line.ends));
     let layers = Layers::new(&Vec::from_iter(heights), &ends);
     let width = (left(layers.columns.saturating_sub(1)) + WIDTH + MARGIN).max(900.0);
+
     let height = (TOP + layers.height).ceil();
     html! {
         @if is_cut || lines.len() == LINES_MAX { (notice(t("The graph shows only a part. The table has all edges.", "图中只显示了一部分，表格包含所有连线。"))) }
@@ -79,6 +81,7 @@ fn tiles(topology: &Topology) -> Vec<Tile<'_>> {
         edges.entry(&edge.from).or_default().push(edge);
         edges.entry(&edge.to).or_default().push(edge);
     }
+
     let (mut tiles, mut labels) = (Vec::new(), BTreeMap::<&str, Vec<&Edge>>::new());
     for node in &topology.nodes {
         match (node.kind, edges.get(&*node.name).map(Vec::as_slice)) {
@@ -89,6 +92,7 @@ fn tiles(topology: &Topology) -> Vec<Tile<'_>> {
             _ => tiles.push(node),
         }
     }
+
     let tile = |node| Tile {
         node,
         labels: Vec::new(),
@@ -110,12 +114,14 @@ fn lines<'a>(topology: &'a Topology, tiles: &[Tile<'_>]) -> Vec<Line<'a>> {
         else {
             continue;
         };
+
         // The queue stands behind all its users.
         let ends = if tiles[from].node.kind == NodeKind::Queue {
             (to, from)
         } else {
             (from, to)
         };
+
         let is_twin = |line: &Line<'_>| {
             [(from, to), (to, from)].contains(&line.ends) && line.edges[0].is_async == edge.is_async
         };
@@ -128,6 +134,7 @@ fn lines<'a>(topology: &'a Topology, tiles: &[Tile<'_>]) -> Vec<Line<'a>> {
             None => {}
         }
     }
+
     // Calls decide the direction. Of two services that exchange messages, the one with more peers comes first.
     let peers = |at: usize| {
         topology
@@ -136,6 +143,7 @@ fn lines<'a>(topology: &'a Topology, tiles: &[Tile<'_>]) -> Vec<Line<'a>> {
             .filter(|it| it.is_async && it.from == tiles[at].node.name)
             .count()
     };
+
     for line in lines
         .iter_mut()
         .filter(|line| line.edges[0].is_async && line.edges.len() > 1)
@@ -144,6 +152,7 @@ fn lines<'a>(topology: &'a Topology, tiles: &[Tile<'_>]) -> Vec<Line<'a>> {
             line.ends = (line.ends.1, line.ends.0);
         }
     }
+
     lines.sort_by_key(|line| line.edges[0].is_async);
     lines
 }
@@ -216,12 +225,14 @@ fn draw_line(line: &Line<'_>, index: usize, tiles: &[Tile<'_>], layers: &Layers)
             .any(|edge| (edge.to == *first) == at_start)
             .then_some("url(#arrow)")
     };
+
     let text = Vec::from_iter(line.edges.iter().map(|edge| caption(edge))).join("  |  ");
     let (curve, edge) = (curve(layers, index), line.edges[0]);
     let is_failing = line
         .edges
         .iter()
         .any(|edge| edge.summary.error_ratio >= FAILING);
+
     let is_queue = tiles[line.ends.1].node.kind == NodeKind::Queue;
     html! {
         g.line.message[edge.is_async].failing[is_failing].faint[is_queue] id={ "line " (edge.from) " " (edge.to) " " (edge.is_async) }
@@ -246,11 +257,13 @@ fn draw_tile(tile: &Tile<'_>, x: f64, y: f64) -> Markup {
         NodeKind::Queue => "orders".to_owned(),
         _ => "#edges".to_owned(),
     };
+
     let radius = if *kind == NodeKind::Service {
         8.0
     } else {
         HEIGHT / 2.5
     };
+
     html! {
         a.tile.failing[summary.error_ratio >= FAILING].passive[*kind != NodeKind::Service] id={ "tile " (name) } href=(link) {
             rect x=(x) y=(y) width=(WIDTH) height=(HEIGHT) rx=(radius) {}

@@ -42,6 +42,7 @@ impl Layers {
                 .zip(heights)
                 .map(|(at, height)| place(*at, *height)),
         );
+
         let mut paths = Vec::new();
         for &(from, to) in edges {
             let (left, right) = if columns[from] < columns[to] {
@@ -49,6 +50,7 @@ impl Layers {
             } else {
                 (to, from)
             };
+
             let first = places.len();
             places.extend((columns[left] + 1..columns[right]).map(|at| place(at, WAYPOINT_HEIGHT)));
             paths.push(
@@ -59,6 +61,7 @@ impl Layers {
                     .collect(),
             );
         }
+
         let mut layers = Self {
             places,
             paths,
@@ -75,12 +78,14 @@ impl Layers {
             neighbours[pair[0]].push(pair[1]);
             neighbours[pair[1]].push(pair[0]);
         }
+
         let mut members = vec![Vec::new(); self.columns];
         for (index, place) in self.places.iter().enumerate() {
             members[place.column].push(index);
         }
         self.height = members.iter().map(|it| self.extent(it)).fold(0.0, f64::max);
         members.iter().for_each(|column| self.stack(column));
+
         for _ in 0..SWEEPS {
             for column in members.iter_mut().rev() {
                 let wish = |index: &usize| self.mean_middle(&neighbours[*index]);
@@ -124,6 +129,7 @@ fn columns(count: usize, edges: &[(usize, usize)]) -> Vec<usize> {
             callees[from].push(to);
         }
     }
+
     let mut columns = vec![0; count];
     for _ in 0..count {
         for (from, callees) in callees.iter().enumerate() {
@@ -155,6 +161,7 @@ mod tests {
         let columns = Vec::from_iter(layers.places.iter().map(|place| place.column));
         assert_eq!(columns, [0, 1, 2, 1, 0, 1, 1]);
         assert_eq!(layers.paths[2], [0, 5, 2]);
+
         for (index, a) in layers.places.iter().enumerate() {
             assert!(a.top >= 0.0 && a.top + a.height <= layers.height);
             for b in layers.places[..index]

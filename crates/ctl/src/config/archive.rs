@@ -143,6 +143,7 @@ pub(super) async fn export(
     {
         bail!("the application {empty:?} has no documents");
     }
+
     let modules = module_names(modules);
     names.retain(|name| match command.apps.is_empty() {
         true => group(&app(name), &modules).is_some(),
@@ -152,11 +153,13 @@ pub(super) async fn export(
         !names.is_empty(),
         "the namespace {namespace} has no documents to export"
     );
+
     let mut documents = Vec::new();
     for name in names {
         let (current, attributes) = center.get_with_attributes(&name).await?;
         documents.push(Document::new(name, current.revision, attributes));
     }
+
     // Documents can contain secrets.
     create_private_file(&command.file, archive::write(&documents, &modules)?)?;
     crate::print(&format!(

@@ -245,6 +245,7 @@ pub(crate) async fn run(
                 author: author.name(),
                 comment,
             };
+
             let expect = match expect {
                 None => ExpectedVersion::Any,
                 Some(0) => ExpectedVersion::Absent,
@@ -368,6 +369,7 @@ pub(super) fn read_input(file: &Path, bytes_max: usize) -> Result<Vec<u8>> {
             .and_then(|opened| opened.take(limit).read_to_end(&mut content)),
     };
     read.with_context(|| format!("cannot read {}", input_name(file)))?;
+
     if content.len() > bytes_max {
         bail!(
             "{} is larger than the limit of {bytes_max} bytes",
@@ -392,10 +394,12 @@ async fn history(center: &ConfigCenter, name: &DocumentName) -> Result<()> {
             let time = timestamp(Duration::from_millis(deletion.at_ms));
             rows.push(row(["-", "-", &time, &deletion.shown_author(), "deleted"]));
         }
+
         let meta = &entry.meta;
         if meta.version == 0 {
             continue;
         }
+
         rows.push(row([
             &meta.version.to_string(),
             meta.format.as_str(),
@@ -429,6 +433,7 @@ async fn watch(center: &ConfigCenter, app: &AppName, doc: Option<String>) -> Res
         "= following changes after revision {}",
         watch.created_revision()
     );
+
     // Created before the loop, so that a signal that arrives during printing is not lost.
     let mut interrupt = pin!(tokio::signal::ctrl_c());
     while crate::print_to_reader(&printable(line.trim_end()))? {
@@ -443,6 +448,7 @@ async fn watch(center: &ConfigCenter, app: &AppName, doc: Option<String>) -> Res
                         .history_entry(&app.document(&event.doc)?, meta.clone())
                         .await
                 };
+
                 // The watch outlasts a failed read.
                 let author = entry
                     .await

@@ -108,6 +108,7 @@ pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command
                     "--label {label} has two values, but an instance must match every label: set one rule for each value"
                 );
             }
+
             let gray = GrayRule {
                 priority,
                 matches: GrayMatch {
@@ -118,10 +119,12 @@ pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command
                 format: format.as_deref().and_then(Format::from_name),
                 content: read_document(&file)?,
             };
+
             force
                 .center(center)
                 .set_gray_rule(&name, &rule, &gray)
                 .await?;
+
             let instances = describe_match(&gray.matches);
             crate::print(&format!("{name}: rule {rule} now applies to {instances}"));
             verdict::warn(center, &name, Some(&gray.into())).await;
@@ -179,9 +182,11 @@ fn describe_match(matches: &GrayMatch) -> String {
     if let Some(percent) = matches.percent {
         conditions.push(format!("{percent} % of the instances"));
     }
+
     for (label, value) in &matches.labels {
         conditions.push(format!("{label}={value}"));
     }
+
     let mut parts = Vec::new();
     if !conditions.is_empty() {
         parts.push(conditions.join(" with "));
@@ -189,6 +194,7 @@ fn describe_match(matches: &GrayMatch) -> String {
     if !matches.ids.is_empty() {
         parts.push(matches.ids.join(", "));
     }
+
     match parts.is_empty() {
         true => "no instances".to_owned(),
         false => parts.join(", and "),
@@ -209,6 +215,7 @@ mod tests {
             percent,
             ids: ids.iter().map(|id| (*id).to_owned()).collect(),
         };
+
         for (matches, text) in [
             (matches(Some(10.0), &[], &[]), "10 % of the instances"),
             (

@@ -77,6 +77,7 @@ pub(crate) fn run(
                 keys.ids().next().is_some(),
                 "there is no key to seal with: create one with `catena ctl config key FILE`, and pass it with --config-keys FILE"
             );
+
             let secret = match file.as_os_str() == "-" && io::stdin().is_terminal() {
                 true => read_secret("secret", SECRET_BYTES_MAX)?,
                 false => catena_text::secret(&read_input(&file, FILE_BYTES_MAX)?)

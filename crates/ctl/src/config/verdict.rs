@@ -24,11 +24,13 @@ pub(super) async fn report(center: &ConfigCenter, name: &DocumentName, meta: &Me
     let version = meta.version;
     crate::print(&format!("{name}: version {version} is published"));
     warn(center, name, None).await;
+
     let mut states = wait_for_listeners(center, name, version).await;
     if name.app().app().contains('@') {
         // These instances have another profile.
         states.retain(|_, state| state.is_some());
     }
+
     let mut instances_by_verdict: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (instance, state) in &states {
         let verdict = verdict(state.as_ref(), version);
@@ -38,6 +40,7 @@ pub(super) async fn report(center: &ConfigCenter, name: &DocumentName, meta: &Me
     for (verdict, instances) in instances_by_verdict {
         crate::print_to_stderr(printable(&format!("{}: {verdict}", instances.join(", "))));
     }
+
     let mut states = states.values().flatten();
     if states.any(|state| state.version == version && state.state == ListenerOutcome::Rejected) {
         bail!(
@@ -61,6 +64,7 @@ async fn wait_for_listeners(center: &ConfigCenter, name: &DocumentName, version:
     let has_received = |state: &Option<ListenerState>| {
         state.as_ref().is_some_and(|state| state.version >= version)
     };
+
     let mut states = States::new();
     while let Ok(read) = timeout_at(deadline, center.document_listeners(name)).await {
         match read {

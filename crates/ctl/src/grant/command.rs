@@ -53,12 +53,14 @@ impl Command {
         let name = ServiceName::new(&self.service)?;
         let is_gateway = self.gateway || self.service == GATEWAY;
         ensure!(is_gateway || !self.nacos, "--nacos is only for gateways");
+
         let reads_auth_documents = self.auth_documents || is_gateway;
         ensure!(
             reads_auth_documents || self.service != AUTH_APPLICATION,
             "the documents of a service named {AUTH_APPLICATION} are also the settings of `--auth store`, which can \
              contain private keys: rename the service, or permit this with --auth-documents"
         );
+
         let discovered = self
             .discover
             .iter()
@@ -185,9 +187,11 @@ async fn set_rights(users: &Users<'_>, role: &str, rights: &Rights) -> Result<()
         crate::print(&format!("role {role}: created"));
         return Ok(());
     };
+
     if old == *rights {
         crate::print(&format!("role {role}: unchanged"));
     }
+
     // New rights come first, so that a running service keeps the access that both sets give.
     for (keys, access) in rights {
         if old.get(keys) != Some(access) {
@@ -196,6 +200,7 @@ async fn set_rights(users: &Users<'_>, role: &str, rights: &Rights) -> Result<()
             crate::print(&format!("role {role}: granted {access} on {keys}"));
         }
     }
+
     for keys in old.keys().filter(|keys| !rights.contains_key(keys)) {
         users.revoke(role, keys).await?;
         crate::print(&format!("role {role}: revoked access to {keys}"));

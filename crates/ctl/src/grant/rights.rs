@@ -114,6 +114,7 @@ impl Service {
             self.key("observe", "ingest-key"),
             catena_mesh::Keys::of(&self.namespace).certificate(),
         ];
+
         let go_zero = |service| Layout::GoZero.prefix(&self.namespace, service);
         prefixes.extend(self.discovered.iter().map(go_zero));
         if self.is_built_in("console") {
@@ -124,6 +125,7 @@ impl Service {
             // It checks that a gateway runs.
             prefixes.push(self.key("config-listener", &format!("{GATEWAY}/")));
         }
+
         if !self.is_gateway
             && !self.reuses_built_in_name
             && self.built_in(self.name.as_str()).is_some()
@@ -133,6 +135,7 @@ impl Service {
         if self.name.as_str() == SCALER {
             prefixes.push(self.key(catena_collector::KEY_ROOT, "query-key"));
         }
+
         if self.is_gateway {
             prefixes.push(Writer::key(&self.namespace));
             prefixes.push(self.key(catena_regions::KEY_ROOT, "status"));
@@ -160,9 +163,11 @@ impl Service {
         prefixes.push(self.key("registry-client", ""));
         prefixes.push(self.key("databases", &format!("{name}/")));
         prefixes.push(self.key("databases", &format!("{name}.queue/")));
+
         if let Some(queue) = self.built_in(name.as_str()).and_then(Module::queue) {
             prefixes.push(self.key("databases", &format!("{queue}.queue/")));
         }
+
         let owners = (!self.reuses_built_in_name)
             .then_some(name.as_str())
             .into_iter()
@@ -172,6 +177,7 @@ impl Service {
             let roots = own.chain(module.foreign_key_roots());
             prefixes.extend(roots.map(|root| self.key(root, "")));
         }
+
         if self.is_gateway {
             prefixes.push(problems_prefix(&self.namespace));
             let roots = DOCUMENT_ROOTS.iter().chain(&GATEWAY_ROOTS);
@@ -180,6 +186,7 @@ impl Service {
             let listeners = |name| self.key("config-listener", &format!("{name}/"));
             prefixes.extend(self.applications().map(listeners));
         }
+
         if self.is_built_in("console") {
             let roots = DOCUMENT_ROOTS.iter().chain(&CONSOLE_ROOTS);
             prefixes.extend(roots.map(|root| self.key(root, "")));
@@ -190,6 +197,7 @@ impl Service {
             prefixes.extend(roots.map(|root| self.key(root, "")));
             prefixes.extend(["accounts/", "revoked/", "sessions/"].map(|it| self.key("auth", it)));
         }
+
         if self.registers_others {
             let roots = [
                 "registry",

@@ -92,17 +92,20 @@ impl Claimant {
             return Ok(Answer::Undecided);
         }
         self.restored = None;
+
         let mut opened = None;
         loop {
             let snapshot = self.keys.read().await?;
             if let Some(answer) = self.objection(&snapshot, needs_command).await? {
                 return Ok(answer);
             }
+
             match self.check_copies(&snapshot).await? {
                 Finding::Clear => {}
                 Finding::Unknown => return Ok(Answer::Undecided),
                 Finding::Conflict => return Ok(Answer::Copy),
             }
+
             if let Some(other_store) = &mut self.other_store
                 && snapshot.remembered.is_none()
                 && snapshot.claims.is_empty()
@@ -114,6 +117,7 @@ impl Claimant {
                     Finding::Conflict => return Ok(Answer::OtherStore),
                 }
             }
+
             let options = SessionOptions {
                 ttl_secs: CLAIM_TTL.as_secs().cast_signed(),
                 ..SessionOptions::default()
@@ -123,12 +127,14 @@ impl Claimant {
                 None => Session::open(self.keys.kv.clone(), options).await?,
             };
             let (identity, lease) = (&self.identity, session.lease());
+
             let holder = self.own_member(&snapshot).unwrap_or_default();
             let suffix = self.copies.as_ref().map_or("", |it| &it.suffix);
             let claim = PutRequest {
                 lease,
                 ..request::put(self.keys.claim_key(identity, lease) + suffix, holder)
             };
+
             let lasting = (!self.is_in_memory).then_some(identity.as_str());
             let written = self.keys.remember(&snapshot, lasting, Some(claim.op()));
             if written.await? {
@@ -189,6 +195,7 @@ impl Claimant {
         if remembered.is_some_and(|it| it.identity == self.identity) {
             return Ok(others.first().map(|_| Answer::Undecided));
         }
+
         let revision = remembered.map_or(0, |it| it.mod_revision);
         let mut known = others.iter().copied().chain(remembered);
         if needs_command
@@ -200,6 +207,7 @@ impl Claimant {
         let Some(other) = others.first() else {
             return Ok(None);
         };
+
         self.waits_since = Some(revision);
         Ok(Some(match self.was_renewed(other.lease).await? {
             true => Answer::Refused,

@@ -83,6 +83,7 @@ impl CopyCheck {
         if is_alone && self.question.is_none() {
             return Ok(Finding::Clear);
         }
+
         let revision = snapshot.remembered.as_ref().map_or(0, |it| it.mod_revision);
         let question = self.question.get_or_insert_with(|| Question {
             number: rand::random_range(0..i64::MAX),
@@ -91,10 +92,12 @@ impl CopyCheck {
             was_heard: false,
         });
         question.was_heard |= was_renewed || question.revision != revision;
+
         if (is_alone && !question.was_heard) || is_answered(&self.database, question.number).await {
             self.question = None;
             return Ok(Finding::Clear);
         }
+
         let key = keys.question_key(identity, question.number);
         if snapshot.claims.iter().all(|it| it.key != key) {
             let grant = request::grant(CLAIM_TTL.as_secs().cast_signed());
@@ -102,6 +105,7 @@ impl CopyCheck {
             let put = request::put(key, "");
             keys.kv.put(PutRequest { lease, ..put }).await?;
         }
+
         let is_copy = question.was_heard && question.asked.elapsed() > ANSWER_TIME;
         Ok(match is_copy {
             true => Finding::Conflict,

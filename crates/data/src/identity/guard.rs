@@ -147,6 +147,7 @@ impl IdentityGuard {
         claimant.copies = CopyCheck::new(database);
         claimant.other_store = OtherStore::new(database, claimant.keys.owner());
         claimant.restored = Restored::find(&patient, &claimant.keys).boxed().await;
+
         let (state, database) = (watch::Sender::new(State::Pending), Some(database.clone()));
         let admission = Admission(state.subscribe());
         let token = (!record.is_in_memory).then(|| token_of(&record.identity).to_owned());
@@ -158,6 +159,7 @@ impl IdentityGuard {
             state,
             session: None,
         };
+
         let release = CancellationToken::new();
         Ok(Self {
             token,
@@ -189,6 +191,7 @@ impl IdentityGuard {
                 }
                 released.run_until_cancelled(sleep(RETRY_PAUSE)).await;
             };
+
             let task = ClaimTask {
                 claimant: Claimant::new(keys, &record, false),
                 database: None,
@@ -199,6 +202,7 @@ impl IdentityGuard {
             };
             task.run(released).await;
         };
+
         Self {
             token: None,
             admission: Admission(receiver),
@@ -254,6 +258,7 @@ impl ClaimTask {
             if *self.state.borrow() == State::Serving {
                 self.claimant.other_store = None;
             }
+
             let claim = self.claimant.claim(self.record.needs_command());
             let claimed = timeout(CLAIM_TIMEOUT, claim).await;
             match claimed.unwrap_or(Err(StoreError::Deadline)) {
@@ -324,6 +329,7 @@ impl ClaimTask {
         let (keys, flag) = (&self.claimant.keys, self.flag);
         let (namespace, service, identity) =
             (&keys.namespace, &keys.service, &self.record.identity);
+
         // Services with an outbox cannot keep their data in the store.
         let or_store = match self.database.as_ref().map(Database::owner) {
             Some("") => "`store:` or ",
@@ -344,6 +350,7 @@ impl ClaimTask {
                  {or_store}a database server, and cannot share an SQLite file"
             ),
         };
+
         format!(
             "{cause}. To use this database instead, and leave the data of any other behind, stop the \
              other instances and run `catena ctl database use {service} {identity} --namespace {namespace}`"
@@ -355,11 +362,13 @@ impl ClaimTask {
         if !state.has_no_answer() && state != State::Unconfirmed {
             return;
         }
+
         let is_serving = match self.record.verdict {
             _ if self.record.needs_command() => false,
             Some(verdict) => verdict == Verdict::Confirmed,
             None => matches!(error, StoreError::Unreachable(_)),
         };
+
         if state.has_no_answer() {
             tracing::warn!(
                 %error,
@@ -368,6 +377,7 @@ impl ClaimTask {
                 "cannot check in the store that all instances use this database; trying again"
             );
         }
+
         self.state.send_replace(match is_serving {
             true => State::Serving,
             false => State::Unconfirmed,

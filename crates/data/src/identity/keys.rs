@@ -209,6 +209,7 @@ impl DatabaseKeys {
                 key,
             })
         });
+
         let (claims, mut lasting): (Vec<_>, Vec<_>) = entries.partition(|it| it.lease != 0);
         let header = found.header.unwrap_or_default();
         Ok(Snapshot {
@@ -233,11 +234,13 @@ impl DatabaseKeys {
             range_end: request::prefix_end(prefix.as_bytes()),
             ..request::modified_at(prefix, snapshot.revision + 1)
         };
+
         let replaced = snapshot
             .remembered
             .as_ref()
             .filter(|it| Some(&it.key) != key.as_ref());
         let forget = replaced.map(|it| request::delete(it.key.clone()).op());
+
         // The value has the tokens of earlier databases, the latest first.
         let entry = snapshot.remembered.as_ref();
         let last = replaced.map(|it| token_of(&it.identity));
@@ -250,6 +253,7 @@ impl DatabaseKeys {
             key.map(|key| request::put(key, earlier).op()),
             claim,
         ];
+
         let txn = TxnRequest {
             compare: vec![is_unchanged],
             success: writes.into_iter().flatten().collect(),

@@ -38,6 +38,7 @@ impl OtherStore {
             .as_ref()
             .map(LeaseLocks::locks)
             .unwrap_or_default();
+
         let seen = lease_end(&self.database).await.map(|end| (end, locks));
         let is_free = seen.as_ref().is_ok_and(|seen| *seen == (None, [false; 2]));
         if let (Ok(seen), false) = (seen, is_free) {
@@ -48,6 +49,7 @@ impl OtherStore {
             };
             self.was_renewed |= self.last.replace(seen).is_some_and(is_newer);
         }
+
         match is_free {
             _ if self.was_renewed => Finding::Conflict,
             true => Finding::Clear,

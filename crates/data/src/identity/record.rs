@@ -80,15 +80,18 @@ impl Record {
         if database.store().is_some() {
             return Ok(Self::named("store"));
         }
+
         let Stored { token, verdict } = read_or_create(database).await?;
         #[cfg(feature = "database-servers")]
         database.expect_token(&token);
+
         // Two namespaces would send each other's outbox. They may share users, or a queue.
         let has_outbox = database.owner() == service;
         let user = match has_outbox {
             true => Some(first_namespace(database, namespace).await?),
             false => None,
         };
+
         let mut verdicts = [Verdict::Confirmed, Verdict::Refused].into_iter();
         let location = file_location(database);
         Ok(Self {
@@ -116,6 +119,7 @@ impl Record {
         if self.other_namespace.is_some() && verdict == Verdict::Refused {
             return Ok(());
         }
+
         let is_known = self.verdict.replace(verdict) == Some(verdict);
         let changes_namespace = self.other_namespace.take().is_some();
         let Some(database) = database.filter(|it| it.store().is_none()) else {
@@ -124,6 +128,7 @@ impl Record {
         if is_known && !changes_namespace {
             return Ok(());
         }
+
         let database = database.patient();
         let mut session = database.acquire(Access::Write).await?;
         if changes_namespace {
@@ -131,6 +136,7 @@ impl Record {
             let values = values![namespace, database.owner()];
             session.execute(update, values).await?;
         }
+
         let update = "UPDATE catena_identity SET verdict = ?";
         let values = values![verdict.name()];
         session.execute(update, values).await.map(drop)

@@ -47,6 +47,7 @@ impl Restored {
         {
             return Ok(false);
         }
+
         let delete = async {
             let mut session = self.database.acquire(Access::Write).await?;
             let values = values![&keys.namespace, &keys.service];

@@ -58,10 +58,12 @@ pub(super) async fn log_in(
         _ if offers_tls(&greeting) => true,
         _ => return Err(not_offered()),
     };
+
     send(client, &packet(0, &greeting)).await?;
     if !encrypts && !address.is_unix_socket() {
         return Ok(server);
     }
+
     let (mut number, mut response) = read(client).await?;
     if encrypts {
         let request = response.get_mut(..SSL_REQUEST_BYTES);
@@ -71,6 +73,7 @@ pub(super) async fn log_in(
         server = tls.connect(&address.name, server).await?;
         number = number.wrapping_add(1);
     }
+
     send(&mut server, &packet(number, &response)).await?;
     authenticate(client, &mut server, password).await?;
     Ok(server)

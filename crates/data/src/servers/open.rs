@@ -94,6 +94,7 @@ pub(crate) async fn open_mysql(url: &str, unused: UnusedParameters) -> Result<Po
         .socket(&tunnel.socket.prefix)
         .ssl_mode(MySqlSslMode::Disabled);
     let mut first = connect(&options, &url, 1).await?;
+
     let mut server = Server::new(tunnel);
     let version = raw_sql("SELECT VERSION()").fetch_one(&mut first);
     let version: String = version.await?.try_get(0)?;
@@ -103,6 +104,7 @@ pub(crate) async fn open_mysql(url: &str, unused: UnusedParameters) -> Result<Po
         server.packet_bytes_max = settings::check_mysql(&mut first).await?;
     }
     first.close().await?;
+
     let server = Arc::new(server);
     let shared = server.clone();
     let (is_proxy, is_mariadb) = (server.is_sharding_proxy, version.contains("MariaDB"));
@@ -121,6 +123,7 @@ pub(crate) async fn open_mysql(url: &str, unused: UnusedParameters) -> Result<Po
         }
         .boxed()
     });
+
     // This statement takes the place of the pool's ping.
     let prepared = prepared
         .test_before_acquire(is_proxy)
@@ -133,6 +136,7 @@ pub(crate) async fn open_mysql(url: &str, unused: UnusedParameters) -> Result<Po
             }
             .boxed()
         });
+
     // The pool closes idle connections before the server does. It looks for them at this interval.
     let prepared = prepared.idle_timeout(IDLE_LIMIT * 2 / 5);
     Ok(Pools::MySql(
@@ -150,6 +154,7 @@ pub(crate) async fn open_postgres(url: &str, unused: UnusedParameters) -> Result
         format!("/.s.PGSQL.{}", options.get_port()),
     );
     let tunnel = Tunnel::start(target, &suffix).map_err(sqlx::Error::Io)?;
+
     // PgBouncer refuses `extra_float_digits`. It has no effect on results in binary format.
     let options = options
         .socket(&tunnel.socket.prefix)
@@ -157,6 +162,7 @@ pub(crate) async fn open_postgres(url: &str, unused: UnusedParameters) -> Result
         .extra_float_digits(None);
     let mut first = connect(&options, &url, hosts).await?;
     settings::check_postgres(&mut first).await?;
+
     // A server or a pooler that has no second session for this user shares none either.
     let check = async {
         let Ok(mut second) = options.connect().await else {
@@ -167,6 +173,7 @@ pub(crate) async fn open_postgres(url: &str, unused: UnusedParameters) -> Result
     };
     timeout(STATEMENT_LIMIT, check).await.unwrap_or(Ok(()))?;
     first.close().await?;
+
     let server = Arc::new(Server::new(tunnel));
     let shared = server.clone();
     let prepared = PgPoolOptions::new().after_connect(move |connection, _| {
@@ -181,6 +188,7 @@ pub(crate) async fn open_postgres(url: &str, unused: UnusedParameters) -> Result
         }
         .boxed()
     });
+
     Ok(Pools::Postgres(
         pool(prepared, &url)?.connect_lazy_with(options),
         server,
@@ -208,6 +216,7 @@ where
         }
         sleep(RETRY_PAUSE).await;
     };
+
     let text = format!("cannot connect to {}: {cause}", url.address());
     Err(sqlx::Error::Configuration(Box::new(std::io::Error::other(text))).into())
 }

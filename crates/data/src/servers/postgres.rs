@@ -52,6 +52,7 @@ pub(super) async fn log_in(
         }
         (kind, content) = read(&mut server).await?;
     }
+
     if needs_writer {
         check_writer(&mut server).await?;
     }
@@ -74,10 +75,12 @@ async fn start(
         Ok(started) => return Ok(started),
         Err(error) => error,
     };
+
     let kinds = [ErrorKind::InvalidData, ErrorKind::PermissionDenied];
     if !matches!(mode, Mode::Allow | Mode::Prefer) || !kinds.contains(&error.kind()) {
         return Err(error);
     }
+
     let second = attempt(address, (!encrypts).then_some(tls), startup).await;
     if second.is_ok() && error.kind() == ErrorKind::InvalidData {
         tracing::warn!(%error, "connected to the database without TLS, as sslmode=prefer allows");

@@ -78,6 +78,7 @@ pub(super) async fn check_mysql(connection: &mut MySqlConnection) -> Result<usiz
         CAST(@@innodb_flush_log_at_trx_commit IN (0, 2) AS SIGNED) AS skips_syncs,
         (SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE()
             AND table_name = 'catena_outbox' AND engine IN ('MyISAM', 'Aria', 'MEMORY')) AS lacks_transactions";
+
     let row = raw_sql(sql).fetch_one(connection).await?;
     let number = |name: &str| row.try_get_unchecked::<i64, _>(name);
     if number("logs_statements")? > 0 {
@@ -92,6 +93,7 @@ pub(super) async fn check_mysql(connection: &mut MySqlConnection) -> Result<usiz
              `ALTER TABLE name ENGINE = InnoDB` for each table",
         ));
     }
+
     if number("skips_syncs")? > 0 {
         warn_about_syncs("innodb_flush_log_at_trx_commit=1");
     }
@@ -107,6 +109,7 @@ pub(super) async fn check_postgres(connection: &mut PgConnection) -> Result<(), 
     if is_true("skips_syncs")? {
         warn_about_syncs("fsync=on");
     }
+
     if is_true("lacks_characters")? {
         let problem =
             "the encoding of the database lacks most characters: create it with ENCODING 'UTF8'";

@@ -82,10 +82,12 @@ impl Target {
         if mode < Mode::VerifyCa && authorities.take().is_some() {
             url.report("ssl-ca has no effect: set ssl-mode=verify_identity".to_owned())?;
         }
+
         let mut address = Address::tcp(options.get_host(), options.get_port());
         if let Some(path) = options.get_socket() {
             address.socket = Socket::Unix(path.clone());
         }
+
         let password = url.password();
         Ok(Self {
             protocol: Protocol::MySql { password },
@@ -103,11 +105,13 @@ impl Target {
                 url.report(format!("{name} can only be {}", supported.join(" or ")))?;
             }
         }
+
         let attributes = setting(url, "target_session_attrs", "PGTARGETSESSIONATTRS");
         let needs_writer = matches!(attributes.as_deref(), Some("read-write" | "primary"));
         if !needs_writer && attributes.is_some_and(|value| value != "any") {
             url.report("target_session_attrs can only be any, read-write or primary".to_owned())?;
         }
+
         let addresses = postgres_addresses(url, options)?;
         let timeout = setting(url, "connect_timeout", "PGCONNECT_TIMEOUT");
         Ok(Self {
@@ -135,6 +139,7 @@ fn postgres_addresses(
         Some(ports) if ports.contains(',') => ports.split(',').map(|it| it.parse().ok()).collect(),
         Some(_) | None => Some(vec![options.get_port(); hosts.len()]),
     };
+
     let ip = setting(url, "hostaddr", "PGHOSTADDR");
     let ports = ports.filter(|ports| ports.len() == hosts.len());
     let ports = ports.filter(|_| ip.is_none() || hosts.len() == 1);
@@ -162,6 +167,7 @@ fn postgres_tls(url: &ServerUrl) -> Result<Tls, OpenError> {
     };
     let mut authorities = file("sslrootcert", "PGSSLROOTCERT", "root.crt");
     let trusts_system = authorities.take_if(|file| file == "system").is_some();
+
     let implied = (url.get("ssl") == Some("true")).then_some("require");
     let mode = url.get("sslmode").or(implied).map(str::to_owned);
     let mode = match mode.or_else(|| variable("PGSSLMODE")) {
@@ -173,9 +179,11 @@ fn postgres_tls(url: &ServerUrl) -> Result<Tls, OpenError> {
         let text = "sslrootcert=system needs sslmode=verify-full";
         return Err(OpenError::configuration(text));
     }
+
     if mode == Mode::Disable && url.get("sslrootcert").is_some() {
         url.report("sslrootcert has no effect: set sslmode=verify-full".to_owned())?;
     }
+
     let certificate = file("sslcert", "PGSSLCERT", "postgresql.crt");
     let key = file("sslkey", "PGSSLKEY", "postgresql.key");
     Tls::new(mode, authorities, certificate, key)

@@ -75,6 +75,7 @@ impl Tls {
         if mode != Mode::Disable && certificate.is_some() != key.is_some() {
             return Err(invalid(&"ssl-cert and ssl-key must be given together"));
         }
+
         let system = (mode >= Mode::VerifyCa && authorities.is_none()).then(Trust::system);
         let tls = Self {
             mode,

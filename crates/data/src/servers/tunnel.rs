@@ -112,6 +112,7 @@ impl Shared {
                 }
             }
         };
+
         let limit = target.connect_timeout;
         let result = timeout(limit, login).await;
         let result =

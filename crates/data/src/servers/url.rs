@@ -52,6 +52,7 @@ impl ServerUrl {
                 "invalid URL: {error}; special characters in a password must be percent-encoded"
             ))
         })?;
+
         let mut parsed = Self {
             is_ambiguous: url[Position::BeforePath..].contains('@'),
             url: url.clone(),
@@ -59,6 +60,7 @@ impl ServerUrl {
             unused,
         };
         parsed.url.set_query(None);
+
         let pairs = url.query().unwrap_or_default().split('&');
         for pair in pairs.filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -166,6 +168,7 @@ fn hosts_as_parameters(text: &str) -> Option<String> {
         hosts.push(url.host_str()?.to_owned());
         ports.push(url.port().unwrap_or(5432).to_string());
     }
+
     let (path, query) = text[end..].split_once('?').unwrap_or((&text[end..], ""));
     let (login, hosts, ports) = (&text[..start], hosts.join(","), ports.join(","));
     Some(format!(

@@ -27,6 +27,7 @@ impl Shards {
             }
             _ => tracing::error!(service, shard, cause, "a shard is {}", state.name()),
         }
+
         self.states()
             .send_modify(|states| states.shards[index] = state);
     }

@@ -117,10 +117,12 @@ impl Gate {
             let mut states = self.states.clone();
             let _checked_below = timeout(limit, states.wait_for(has_started)).await.is_ok();
         }
+
         let states = self.states.borrow();
         if let Some(message) = states.refusal() {
             return Err(unavailable().with_message(message.clone()));
         }
+
         match &states.shards[self.index] {
             State::Serving => Ok(()),
             State::Locked | State::ReadOnly if !needs_write => Ok(()),

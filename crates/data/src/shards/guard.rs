@@ -56,6 +56,7 @@ impl ShardGuard {
             open_further(&shards, &openers[1..]).boxed().await?;
             shards
         };
+
         Ok(Self {
             shards,
             openers,
@@ -75,6 +76,7 @@ impl ShardGuard {
         let Some(keys) = self.shards.keys() else {
             return;
         };
+
         let watch = watch_coverage(self.shards(), keys.clone());
         let mut tasks = vec![
             self.stop
@@ -83,6 +85,7 @@ impl ShardGuard {
                 .map(drop)
                 .boxed(),
         ];
+
         // A single database has no other users to protect.
         if self.openers.len() > 1 {
             for opener in self.openers.drain(..) {
@@ -97,6 +100,7 @@ impl ShardGuard {
                 tasks.push(monitor.run(self.stop.clone()).boxed());
             }
         }
+
         self.tasks.extend(
             tasks
                 .into_iter()
@@ -127,6 +131,7 @@ async fn open_first(urls: &[&str], tables: &Tables) -> Result<Database, OpenErro
             numbered.map_err(|error| OpenError::of(&error))?;
         }
     }
+
     first.migrate(&loss::TABLES).await?;
     Ok(first)
 }
@@ -142,6 +147,7 @@ async fn open_further(shards: &Shards, openers: &[Opener]) -> Result<(), OpenErr
             Ok(()) => {}
         }
     }
+
     let coverage = shards.coverage().await;
     if let Some(bucket) = coverage.duplicated.first() {
         return Err(OpenError::configuration(format!(
@@ -149,10 +155,12 @@ async fn open_further(shards: &Shards, openers: &[Opener]) -> Result<(), OpenErr
             bucket.number()
         )));
     }
+
     let is_complete = coverage.missing.is_empty();
     shards
         .states()
         .send_modify(|states| states.is_lack_pending = !is_complete);
+
     for (opener, problem) in missing {
         if !is_complete {
             tolerate(shards, opener, problem)?;
@@ -197,6 +205,7 @@ async fn watch_coverage(shards: Shards, keys: DatabaseKeys) {
             (states.lack, states.is_lack_pending) = (lack, false);
             is_modified
         });
+
         if was_complete && !is_complete && shards.can_read_all().await {
             tracing::error!(
                 service = first.owner(),
@@ -205,11 +214,13 @@ async fn watch_coverage(shards: Shards, keys: DatabaseKeys) {
                 "some buckets are not in exactly one database, so their users are refused: list all shards, or give up a lost one"
             );
         }
+
         was_complete = is_complete;
         if is_complete && !has_forgotten_removed {
             let forgotten = timeout(STORE_TIMEOUT, forget_removed(&shards, &keys)).await;
             has_forgotten_removed = matches!(forgotten, Ok(Ok(true)));
         }
+
         sleep(PROBE_INTERVAL).await;
         if is_complete && has_forgotten_removed && shards.databases().len() == 1 {
             listener.wait_for_write().await;
@@ -226,6 +237,7 @@ async fn lack(
     let Some(bucket) = coverage.missing.first() else {
         return Ok(None);
     };
+
     for (index, is_claimed) in keys.shards().await? {
         let is_lacking = match shards.state(index) {
             State::Missing => true,
@@ -236,6 +248,7 @@ async fn lack(
             }
             _ => false,
         };
+
         if is_claimed && is_lacking {
             return Ok(Some(format!(
                 "bucket {} has moved to a database that this instance lacks: restart it with the shard {} of the other instances",

@@ -64,6 +64,7 @@ impl Shards {
         let known = keys.shards().await.map_err(store_error)?;
         let known = Vec::from_iter(known.into_keys());
         let unreadable = self.check_loss(lost, &known).await?;
+
         let (first, end) = (&self.databases()[0], Instant::now() + CLAIMS_TIMEOUT);
         for &index in &unreadable {
             set_successor(first, index, "").await?;
@@ -83,6 +84,7 @@ impl Shards {
                 sleep(RETRY_PAUSE).await;
             }
         }
+
         let mut remaining = Vec::new();
         for (index, database) in self.databases().iter().enumerate() {
             if !unreadable.contains(&index) && !self.is_given_up(index) {
@@ -90,8 +92,10 @@ impl Shards {
                 remaining.push(database.clone());
             }
         }
+
         let locked = LockedList::of(first).await?;
         let mut buckets = Coverage::read(&remaining).await?.missing;
+
         // A bucket that moves between two other shards can seem to be missing once.
         let again = Coverage::read(&remaining).await?.missing;
         buckets.retain(|bucket| again.contains(bucket));
@@ -105,6 +109,7 @@ impl Shards {
         if lost.contains(&0) {
             return Err(refusal("the first database cannot be given up".to_owned()));
         }
+
         let lists = self.lists().await;
         let list = |index: usize| lists.get(index).and_then(|list| list.as_ref().ok());
         let is_complete = Coverage::of(lists.iter().flatten()).missing.is_empty();
@@ -122,6 +127,7 @@ impl Shards {
                 )));
             }
         }
+
         for index in (0..lists.len()).chain(known.iter().copied()) {
             if list(index).is_none() && !lost.contains(&index) {
                 return Err(refusal(format!(
@@ -130,6 +136,7 @@ impl Shards {
                 )));
             }
         }
+
         let is_unreadable = |index: &usize| list(*index).is_none() || self.is_given_up(*index);
         Ok(lost.iter().copied().filter(is_unreadable).collect())
     }

@@ -48,6 +48,7 @@ impl Monitor {
         while first.admit().await.is_err() {
             sleep(PROBE_INTERVAL / 10).await;
         }
+
         let (database, token) = loop {
             let mut problem = match self.open_and_claim().boxed().await {
                 Ok(claimed) => break claimed,
@@ -63,6 +64,7 @@ impl Monitor {
             sleep(PROBE_INTERVAL).await;
         };
         self.shards.report(index, Ok(()));
+
         // The probe of a lost server takes long, and must not delay the release of the claim.
         tokio::select! {
             () = self.keep_probing(&database) => {}
@@ -101,11 +103,13 @@ impl Monitor {
         if index == 0 {
             return Ok((first.clone(), String::new()));
         }
+
         let gated = &self.shards.databases()[index];
         let is_complete = self.shards.coverage().await.missing.is_empty();
         if !gated.is_open() {
             gated.attach(self.opener.open(is_complete).await?);
         }
+
         let database = gated.ungated().patient();
         let token = identity::token(&database).await?;
         if self.claim.is_none() {
@@ -118,6 +122,7 @@ impl Monitor {
             database.require(claim.admission());
             self.claim = Some(claim);
         }
+
         check_claim(&database).await?;
         if loss::successor(first, index)
             .await?
@@ -148,6 +153,7 @@ impl Monitor {
         check_claim(database).await?;
         self.report_delay(list_of(database), Problem::no_answer())
             .await?;
+
         let delayed = Problem::new(State::Locked, "a write does not get its locks");
         let written = self.report_delay(self.try_write(database), delayed).await;
         written.map_err(|error| {

@@ -70,17 +70,20 @@ impl Opener {
         if !may_create && sqlite_file(&self.url).is_some_and(|file| !file.exists()) {
             return Err(missing());
         }
+
         let database = match Database::open_for(&self.url, self.tables.owner).await {
             Err(error) if error.is_of_settings() => return Err(Problem::refused(error.cause())),
             opened => opened?,
         };
         database.migrate_all(&self.tables).await?;
+
         let patient = database.patient();
         let row = match ShardRow::read(&patient).await? {
             Some(row) => row,
             None if may_create => ShardRow::create(&patient, self.index).await?,
             None => return Err(missing()),
         };
+
         row.check_index(self.index).map_err(Problem::refused)?;
         if !buckets_in(&row.buckets).is_empty()
             && let Some(successor) = loss::successor(&self.first, self.index).await?

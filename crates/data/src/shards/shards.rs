@@ -71,10 +71,12 @@ impl Shards {
             );
             return Err(OpenError::configuration(text));
         }
+
         let mut databases = Vec::new();
         for url in urls {
             databases.push(Database::connect(url, tables).await?);
         }
+
         let states = watch::Sender::new(States {
             shards: vec![State::Serving; urls.len()],
             ..States::default()
@@ -101,6 +103,7 @@ impl Shards {
             shards,
             ..States::default()
         });
+
         let databases = Vec::from_iter((0..count).map(|index| {
             let (states, first) = (states.subscribe(), first.clone());
             Database::gated(
@@ -146,10 +149,12 @@ impl Shards {
                 None => new.push(index),
             }
         }
+
         for index in new {
             let row = ShardRow::create(&databases[index].patient(), index).await?;
             row.check_index(index).map_err(Error::internal)?;
         }
+
         let problem = Coverage::read(databases).await?.misplaced();
         problem.map_or(Ok(()), |bucket| Err(Error::internal(format!(
             "bucket {} is not in exactly one of the databases: list all shards, and replace none by an empty database",

@@ -36,24 +36,29 @@ impl Shards {
             let text = format!("there is no such shard: this instance has {count} databases");
             return Err(Error::of(&reasons::INVALID_PARAM).with_message(text));
         }
+
         self.check_writable(target)?;
         self.finish_moves().await?;
+
         for &bucket in buckets {
             self.lists().await;
             let source = &self.databases()[self.locate(bucket).await?];
             if self.index_of(bucket) == target {
                 continue;
             }
+
             // A bucket that is leaving for a blocked shard would be blocked too.
             drop(LockedList::of(&self.databases()[target]).await?);
             // Check first that the relay works. If the queue is down, marking the bucket would block its writes until the queue is back.
             wait_for_relay(source).await?;
+
             let mut locked = LockedList::of(source).await?;
             // A shard gives up one bucket at a time, because it stores only one target.
             if state_of(&locked.list, bucket) != OWNED || locked.list.contains(char::from(LEAVING))
             {
                 return Err(moving().with_message("another move of buckets is running"));
             }
+
             let update = "UPDATE catena_shard SET moving_to = ? WHERE owner = ?";
             locked
                 .tx
@@ -77,16 +82,20 @@ impl Shards {
         let Some(step @ (bucket, number)) = current_move(source).await? else {
             return Ok(());
         };
+
         let target = self.databases().get(number.wrapping_sub(1));
         let target = target
             .ok_or_else(|| moving().with_source(format!("this instance lacks shard {number}")))?;
+
         // Otherwise, the target's messages could overtake older ones with the same key.
         wait_for_relay(source).await?;
         let mut locked = LockedList::of(target).await?;
+
         // Another process may have finished the move meanwhile.
         if current_move(source).await? != Some(step) {
             return Ok(());
         }
+
         if state_of(&locked.list, bucket) == ABSENT {
             for table in self.tables() {
                 copy(table, bucket, source, &mut locked.tx).await?;
@@ -95,6 +104,7 @@ impl Shards {
         } else {
             drop(locked);
         }
+
         let mut locked = LockedList::of(source).await?;
         if current_move(source).await? == Some(step) {
             for table in self.tables() {
@@ -179,6 +189,7 @@ async fn copy(
         "SELECT {names} FROM {} WHERE bucket = ? AND id > ? ORDER BY id LIMIT {PAGE_ROWS}",
         table.name
     );
+
     let mut after = i64::MIN;
     loop {
         let rows = source.query(&page, values![bucket.number(), after]).await?;
@@ -186,6 +197,7 @@ async fn copy(
             return Ok(());
         };
         after = last.integer(0)?;
+
         let read = |row| {
             columns
                 .iter()

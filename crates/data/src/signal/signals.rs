@@ -48,6 +48,7 @@ impl Signals {
             name.push(suffix);
             Some(PathBuf::from(name))
         };
+
         let directory =
             beside("-signals").filter(|it| catena_util::private::create_dir_all(it).is_ok());
         let watcher = (directory.as_deref().zip(beside("-wal")))

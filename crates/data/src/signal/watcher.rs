@@ -47,6 +47,7 @@ impl Watcher {
             watched: Mutex::default(),
             lost: Mutex::default(),
         });
+
         let shared = watches.clone();
         let task = spawn(async move {
             let written = Notify::new();

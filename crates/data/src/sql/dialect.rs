@@ -36,6 +36,7 @@ impl Dialect {
         if self != Self::Postgres && !sql.contains('{') {
             return sql.to_owned();
         }
+
         let mut translated = String::with_capacity(sql.len() + 32);
         let mut parameters = 0;
         while let Some(start) = sql.find(['?', '{', '\'', '"', '`', '-', '/']) {

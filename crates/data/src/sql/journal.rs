@@ -53,6 +53,7 @@ impl Journal {
         if matches!(connection, Connection::Sqlite(_)) {
             return result;
         }
+
         let mut pause = Duration::from_millis(1);
         while result.as_ref().is_err_and(is_deadlock) && !self.is_incomplete {
             pause = PAUSE_MAX.min(pause * 2);

@@ -81,6 +81,7 @@ impl Session<'_> {
             let sql = format!("{sql} RETURNING {columns}");
             return self.query(&sql, values).await;
         }
+
         // If the transaction does not end, closing the connection rolls back.
         self.guard.is_reusable = false;
         self.run(Mode::Direct, "BEGIN", Vec::new()).await?;
@@ -91,6 +92,7 @@ impl Session<'_> {
             }
             return Err(error);
         }
+
         let rows = self.query(read, key).await?;
         self.run(Mode::Direct, "COMMIT", Vec::new()).await?;
         self.guard.is_reusable = true;
@@ -109,6 +111,7 @@ impl Session<'_> {
             // After a failure or a cancellation, a server may be unreachable, or no longer be the primary.
             let was_reusable = guard.is_reusable;
             guard.is_reusable &= database.dialect() == Dialect::Sqlite;
+
             let statement = Statement::new(mode, sql, values);
             let outcome = guard
                 .journal

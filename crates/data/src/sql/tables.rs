@@ -143,6 +143,7 @@ impl Database {
                     self.query(history, values![owner]).await?
                 }
             };
+
             let migrations = (1..).zip(tables.migrations[self.dialect() as usize].iter().copied());
             for ((version, sql), row) in migrations.clone().zip(&applied) {
                 if row.integer(0)? != checksum(sql) {
@@ -151,6 +152,7 @@ impl Database {
                     )));
                 }
             }
+
             let pending: Vec<_> = migrations.skip(applied.len()).collect();
             // Other databases commit all migrations together, which saves syncs.
             let per_commit = match self.dialect() {
@@ -175,6 +177,7 @@ impl Database {
             {
                 continue;
             }
+
             let result = match self.dialect() == Dialect::MySql && !changes_rows(sql) {
                 true => self.change_mysql_schema(sql).await,
                 false => tx.execute(sql, Vec::new()).await.map(drop),

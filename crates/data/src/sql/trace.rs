@@ -63,6 +63,7 @@ fn without_literals(sql: &str) -> String {
             _ if first.is_whitespace() => (" ", rest.len() - rest.trim_start().len()),
             _ => (&rest[..first.len_utf8()], first.len_utf8()),
         };
+
         text.push_str(kept);
         rest = &rest[bytes..];
     }

@@ -72,6 +72,7 @@ impl Database {
             after_commit: Vec::new(),
             buckets: None,
         };
+
         let begin = match self.dialect() {
             // A transaction that began with a read could not wait for the write lock.
             Dialect::Sqlite => "BEGIN IMMEDIATE",
@@ -155,9 +156,11 @@ impl Transaction {
         if let Some(mut open) = self.open.take() {
             open.is_reusable = true;
         }
+
         for name in &self.signals {
             self.database.signal(name);
         }
+
         for call in self.after_commit.drain(..) {
             call();
         }

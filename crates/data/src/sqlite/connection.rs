@@ -75,6 +75,7 @@ impl OpenConnection {
             }
             return Ok(outcome);
         }
+
         self.0.busy_timeout(LOCK_WAIT)?;
         loop {
             let attempt = self
@@ -84,6 +85,7 @@ impl OpenConnection {
                     bind(&mut prepared, &statement.values, &mut 0)?;
                     self.step(&mut prepared, statement.mode, &mut outcome)
                 });
+
             match attempt {
                 Err(error) if is_locked(&error) && Instant::now() < deadline => {
                     outcome.rows.clear()
@@ -141,6 +143,7 @@ fn bind(
                 *used
             }
         };
+
         let value = match values.get(number.wrapping_sub(1)) {
             Some(Value::Integer(Some(value))) => ValueRef::Integer(*value),
             Some(Value::Real(Some(value))) => ValueRef::Real(*value),

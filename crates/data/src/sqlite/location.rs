@@ -20,6 +20,7 @@ impl Location {
             .trim_start_matches("sqlite://")
             .trim_start_matches("sqlite:");
         let (path, parameters) = rest.split_once('?').unwrap_or((rest, ""));
+
         let in_memory = OpenFlags::SQLITE_OPEN_MEMORY | OpenFlags::SQLITE_OPEN_SHARED_CACHE;
         let writable = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE;
         let mut flags = OpenFlags::SQLITE_OPEN_URI | OpenFlags::SQLITE_OPEN_NO_MUTEX | writable;
@@ -31,6 +32,7 @@ impl Location {
             let decoded = percent_decode_str(path).decode_utf8();
             decoded.map_err(|error| error.to_string())?.into_owned()
         };
+
         let mut in_uri = Vec::new();
         for (name, value) in url::form_urlencoded::parse(parameters.as_bytes()) {
             match (&*name, &*value) {
@@ -48,6 +50,7 @@ impl Location {
                 _ => return Err(format!("unknown query parameter `{name}`")),
             }
         }
+
         let name = match in_uri.is_empty() {
             true => path.clone(),
             false => format!("file:{}?{}", encode(&path), in_uri.join("&")),
@@ -77,6 +80,7 @@ mod tests {
             "file:a?immutable=1&vfs=unix"
         );
         assert_ne!(parse("sqlite::memory:"), parse("sqlite::memory:"));
+
         assert_eq!(
             parse("sqlite:a?mode=w").unwrap_err(),
             "unknown value \"w\" for `mode`"

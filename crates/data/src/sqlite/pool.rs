@@ -76,9 +76,11 @@ impl SqlitePool {
                 permit: Some(permit),
             })))
         };
+
         if let Some(open) = idle {
             return Ok(lend(pool, open));
         }
+
         let connect = move || OpenConnection::connect(&pool.location).map(|open| lend(pool, open));
         on_other_thread(connect).await?.map_err(convert)
     }
@@ -258,12 +260,14 @@ mod tests {
             let pool = pool.clone();
             async move { pool.close().await }
         });
+
         while pool.0.permits.available_permits() > 0 {
             tokio::task::yield_now().await;
         }
         assert!(!closing.is_finished());
         drop(connection);
         closing.await.unwrap();
+
         let refused = pool.acquire(LONG).await;
         assert!(matches!(refused, Err(sqlx::Error::PoolClosed)));
         assert!(pool.0.idle().is_empty());

@@ -34,6 +34,7 @@ fn unusual_defaults(kind: DatabaseKind) -> Vec<&'static str> {
             ];
         }
     };
+
     vec![
         sql_mode,
         "--autocommit=0",

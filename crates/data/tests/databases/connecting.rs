@@ -60,6 +60,7 @@ async fn a_slow_login_fails_neither_the_start_nor_all_requests(backend: &Backend
         &format!("127.0.0.1:{port}"),
         &listener.local_addr()?.to_string(),
     );
+
     spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
             spawn(async move {
@@ -71,12 +72,14 @@ async fn a_slow_login_fails_neither_the_start_nor_all_requests(backend: &Backend
         }
     });
     let database = Database::connect(&url, &ITEMS).await?;
+
     // These need more connections than the start has left, and each login outlasts a request's wait.
     let mut open = Vec::new();
     for _ in 0..5 {
         open.push(retry(async || database.begin().await).await?);
     }
     drop(open);
+
     let count = "SELECT COUNT(*) FROM items";
     assert_eq!(integers(&database.patient(), count).await?, [0]);
     Ok(())
@@ -93,6 +96,7 @@ async fn the_first_login_works_with_and_without_tls(backend: &Backend) -> Result
             "{parameters}"
         );
     }
+
     if backend.kind == Some(DatabaseKind::MySql) {
         let plugins = "SELECT DISTINCT plugin FROM mysql.user WHERE user LIKE 'db%'";
         assert_eq!(
@@ -114,19 +118,23 @@ async fn the_certificate_of_the_server_is_verified(backend: &Backend) -> Result<
         Database::connect(&url, &NO_TABLES).await
     };
     assert!(is_encrypted(backend, &open("127.0.0.1", full, &right).await?.patient()).await?);
+
     open("localhost", authority_only, &right).await?;
     check_refused(open("localhost", full, &right).await, "not valid for name")?;
+
     let wrong = Authority::new("another")?;
     for mode in [authority_only, full] {
         let refused = open("127.0.0.1", mode, &wrong.path("ca.pem")).await;
         check_refused(refused, "set ssl-ca to the certificate of the authority")?;
     }
+
     // `mysql` verifies if it gets only the file, and `psql` does so in the mode `require`.
     let implied = match backend.kind {
         Some(DatabaseKind::Postgres) => "sslmode=require&connect_timeout=60&sslrootcert",
         _ => "connect-timeout=60&ssl-ca",
     };
     connect(&format!("{url}?{implied}={right}"), &NO_TABLES).await?;
+
     let refused = format!("{url}?{implied}={}", wrong.path("ca.pem"));
     check_refused(Database::connect(&refused, &NO_TABLES).await, "trusted")?;
     let missing = open("127.0.0.1", full, &wrong.path("missing.pem")).await;
@@ -136,6 +144,7 @@ async fn the_certificate_of_the_server_is_verified(backend: &Backend) -> Result<
 /// The case runs again in a process whose system trusts the server's authority.
 async fn a_file_of_authorities_replaces_those_of_the_system(backend: &Backend) -> Result<()> {
     const URL: &str = "CATENA_TEST_URL";
+
     let Ok(url) = env::var(URL) else {
         let kind = format!("{:?}", backend.server().await?.kind()).to_lowercase();
         let name = "connecting::a_file_of_authorities_replaces_those_of_the_system";
@@ -148,6 +157,7 @@ async fn a_file_of_authorities_replaces_those_of_the_system(backend: &Backend) -
         ensure!(printed.contains(" 1 passed"), "{printed}");
         return Ok(());
     };
+
     let ([.., authority_only, full], other) = (tls_modes(backend), Authority::new("another")?);
     for mode in [authority_only, full] {
         let url = format!("{url}?ssl-mode={mode}");
@@ -168,6 +178,7 @@ async fn a_server_at_its_limit_gives_503(backend: &Backend) -> Result<()> {
         DatabaseKind::Postgres => format!("ALTER ROLE {} CONNECTION LIMIT 1", name_in(&url)),
         _ => format!("ALTER USER {} WITH MAX_USER_CONNECTIONS 1", name_in(&url)),
     })?;
+
     let mut open = Vec::new();
     let refused = loop {
         match database.begin().await {
@@ -177,6 +188,7 @@ async fn a_server_at_its_limit_gives_503(backend: &Backend) -> Result<()> {
             Err(error) => break error,
         }
     };
+
     assert!(refused.is(&DB_POOL_EXHAUSTED), "{refused:?}");
     assert!(refused.retry_after().is_some());
     drop(open);
@@ -189,6 +201,7 @@ async fn a_failed_start_names_its_cause(backend: &Backend) -> Result<()> {
         Some(DatabaseKind::Postgres) => ("password authentication failed", "_x\" does not exist"),
         _ => ("(using password: YES)", "to database"),
     };
+
     let closed = format!("127.0.0.1:{}", free_port());
     let refused = format!("{closed}: Connection refused");
     for (url, expected) in [
@@ -239,11 +252,13 @@ async fn a_read_only_server_is_reported(backend: &Backend) -> Result<()> {
         let user = url.split(['/', ':']).nth(3).unwrap_or_default();
         server.execute(&format!("GRANT ALL ON *.* TO {user}"))?;
     }
+
     connect(&url, &ITEMS).await?;
     server.execute(match server.kind() {
         DatabaseKind::Postgres => "ALTER ROLE ALL SET default_transaction_read_only = on",
         DatabaseKind::MySql | DatabaseKind::MariaDb => "SET GLOBAL read_only = ON",
     })?;
+
     let database = connect(&url, &ITEMS).await?;
     let refused = database
         .execute("INSERT INTO items VALUES (1, 0)", values![])
@@ -258,6 +273,7 @@ async fn a_read_only_server_is_reported(backend: &Backend) -> Result<()> {
         integers(&database, "SELECT COUNT(*) FROM items").await?,
         [0]
     );
+
     // On PostgreSQL, only new connections can write again, as after a failover.
     server.execute(match server.kind() {
         DatabaseKind::Postgres => {
@@ -265,6 +281,7 @@ async fn a_read_only_server_is_reported(backend: &Backend) -> Result<()> {
         }
         DatabaseKind::MySql | DatabaseKind::MariaDb => "SET GLOBAL read_only = OFF",
     })?;
+
     retry(async || {
         database
             .insert_new("INSERT INTO items VALUES (1, 0)", values![])
@@ -282,10 +299,12 @@ async fn a_silent_client_loses_its_locks(backend: &Backend) -> Result<()> {
     );
     let mut silent = database.begin().await?;
     silent.execute(insert, values![1]).await?;
+
     let mut errors = Vec::new();
     while let Err(error) = database.insert_new(insert, values![2]).await {
         errors.push(error);
     }
+
     // On a busy machine, the time limit of the statement can come first.
     let is_expected = |error: &Error| error.is(&DB_BUSY) || error.is(&reasons::DEADLINE_EXCEEDED);
     assert!(errors.iter().all(is_expected), "{errors:?}");

@@ -31,16 +31,19 @@ async fn the_outbox_keeps_a_message_that_commits_late(backend: &Backend) -> Resu
     let mut tx = database.begin().await?;
     tx.publish(early.clone())?;
     tx.commit().await?;
+
     // A commit that has taken a smaller id, and has not ended.
     let mut slow = database.begin().await?;
     let insert = "INSERT INTO catena_outbox VALUES (-1, 'test', 0, ?)";
     slow.execute(insert, values![late.encode()]).await?;
+
     let (ids, messages) = outbox::oldest(&database).await?;
     assert_eq!(messages, [early]);
     slow.commit().await?;
     outbox::delete(&database, &ids).await?;
     assert_eq!(outbox::oldest(&database).await?.1, [late]);
     assert_eq!(outbox::backlog(&database).await?.messages, 1);
+
     let other_service = connect(&url, &Tables::new("other", &[])).await?;
     assert_eq!(outbox::oldest(&other_service).await?.1, []);
     Ok(())
@@ -63,6 +66,7 @@ async fn one_of_concurrent_transactions_passes_the_barrier(backend: &Backend) ->
     let mut abandoned = databases[0].begin().await?;
     assert!(abandoned.first_time("step 0").await?);
     drop(abandoned);
+
     let attempts = (0..24).map(|attempt: i64| {
         let (database, step) = (&databases[usize::from(attempt % 2 == 0)], attempt / 6);
         retry(async move || {
@@ -74,6 +78,7 @@ async fn one_of_concurrent_transactions_passes_the_barrier(backend: &Backend) ->
             tx.commit().await
         })
     });
+
     try_join_all(attempts).await?;
     let steps = integers(&databases[0], "SELECT amount FROM items ORDER BY amount").await?;
     assert_eq!(steps, [0, 1, 2, 3]);
@@ -86,14 +91,17 @@ async fn only_old_records_of_the_own_barrier_are_trimmed(backend: &Backend) -> R
         .map(|ms| values!["test", ms.to_string(), ms])
         .collect();
     rows.push(values!["other", "0", 0]);
+
     let mut tx = database.begin().await?;
     tx.insert_rows("catena_barrier (owner, name, created_ms)", rows)
         .await?;
     tx.commit().await?;
     assert!(database.trim_barrier(1499).await?);
     assert!(!database.trim_barrier(1499).await?);
+
     let left = "SELECT created_ms FROM catena_barrier ORDER BY created_ms";
     assert_eq!(integers(&database, left).await?, [0, 1499]);
+
     let mut tx = database.begin().await?;
     assert!(tx.first_time("0").await? && !tx.first_time("1499").await?);
     Ok(())
@@ -106,16 +114,19 @@ async fn a_lease_passes_on_when_it_is_released_or_expires(backend: &Backend) -> 
         let (lease, task) = Lease::new(database.clone(), duration, stop.clone());
         (lease, stop, spawn(task))
     };
+
     let short = Duration::from_millis(300);
     let (mut first, stop, task) = compete(TIMEOUT);
     first.held().await;
     let (mut second, _, killed) = compete(short);
     assert!(tokio::time::timeout(short, second.held()).await.is_err());
+
     stop.cancel();
     task.await?;
     assert!(!first.is_held());
     second.held().await;
     killed.abort();
+
     let (third, ..) = compete(short);
     wait_until("the lease expires", TIMEOUT, async || {
         third.is_held().then_some(())
@@ -134,10 +145,12 @@ async fn ids_are_unique_and_increase(backend: &Backend) -> Result<()> {
         }
         Ok(ids)
     };
+
     let lists = try_join_all((0..4).map(generate)).await?;
     assert!(lists.iter().all(|ids| ids.is_sorted()));
     let all = BTreeSet::from_iter(lists.concat());
     assert_eq!(all.len(), 8000);
+
     // The database's clock is this machine's, apart from rounding.
     let period = Ids::first_at(before - 10)..Ids::first_at(now_ms() + 1000);
     assert!(
@@ -154,12 +167,14 @@ async fn work_continues_after_the_clock_has_gone_back(backend: &Backend) -> Resu
         let insert = "INSERT INTO catena_leases VALUES (?, 7, ?)";
         database.execute(insert, values![name, tomorrow]).await?;
     }
+
     let (mut lease, task) = Lease::new(database.clone(), TIMEOUT, CancellationToken::new());
     spawn(task);
     lease.held().await;
     Ids::new(database.clone())
         .next(Bucket::of_user("a"))
         .await?;
+
     let worker = "SELECT holder FROM catena_leases WHERE name = 'test/ids/0'";
     assert_eq!(
         integers(&database, worker).await?,

@@ -27,12 +27,14 @@ async fn deadlock(
     let database = backend.open(&ITEMS).await?;
     let insert = "INSERT INTO items VALUES (1, 0), (2, 0)";
     database.execute(insert, values![]).await?;
+
     let (mut a, mut b) = (database.begin().await?, database.begin().await?);
     for (tx, id) in [(&mut a, 1), (&mut b, 2)] {
         tx.query(first, values![id]).await?;
         tx.execute(ADD, values![id]).await?;
         tx.publish(Message::new("t", "k", "once"))?;
     }
+
     let finish = async |mut tx: Transaction, id: i64| {
         tx.execute(ADD, values![id]).await?;
         tx.commit().await
@@ -76,6 +78,7 @@ async fn concurrent_transactions_create_and_change_one_row(backend: &Backend) ->
         }
         anyhow::Ok(())
     };
+
     for result in join_all((0..4).map(|_| client())).await {
         result?;
     }

@@ -39,6 +39,7 @@ fn main() -> ExitCode {
         coordination::CASES,
         shards::CASES,
     ];
+
     let on_servers = [connecting::CASES, deadlocks::CASES, identity::CASES];
     let pooled = [migrations::CASES, statements::CASES];
     let groups = [
@@ -49,6 +50,7 @@ fn main() -> ExitCode {
         (pooled.concat(), &backend::KINDS[4..]),
         (cache::CASES.to_vec(), &backend::KINDS[..1]),
     ];
+
     for (cases, kinds) in groups {
         for case in cases {
             for &(name, kind) in kinds {

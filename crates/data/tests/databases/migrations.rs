@@ -26,6 +26,7 @@ async fn only_migrations_may_take_longer_than_five_seconds(backend: &Backend) ->
     let database = connect(&url, &Tables::new("test", &[CREATE_ITEMS, INSERT])).await?;
     let mut blocker = database.begin().await?;
     blocker.execute(INCREASE, values![]).await?;
+
     // All three wait for the blocker's locks: a change of rows, one of the schema, and a statement.
     let rows = Tables::new("test", &[CREATE_ITEMS, INSERT, INCREASE]);
     let schema = Tables::new("other", &["ALTER TABLE items ADD COLUMN extra BIGINT"]);
@@ -42,11 +43,13 @@ async fn only_migrations_may_take_longer_than_five_seconds(backend: &Backend) ->
         other.close().await;
         Ok(blocker.commit().await?)
     };
+
     tokio::try_join!(
         connect(&url, &rows),
         connect(&url, &schema),
         outlast_the_limit
     )?;
+
     let migrated = "SELECT amount FROM items WHERE extra IS NULL";
     assert!(integers(&database, migrated).await?[0] >= 2);
     Ok(())
@@ -63,6 +66,7 @@ async fn processes_that_start_together_run_each_migration_once(backend: &Backend
             "CREATE INDEX items_by_amount ON items (amount)",
         ],
     );
+
     let url = backend.url().await?;
     let databases = try_join_all((0..4).map(|_| connect(&url, &TABLES))).await?;
     assert_eq!(integers(&databases[0], AMOUNTS).await?, [1]);
@@ -79,16 +83,19 @@ async fn a_changed_migration_is_refused_and_an_older_program_is_not(
 ) -> Result<()> {
     let url = backend.url().await?;
     connect(&url, &Tables::new("test", &[CREATE_ITEMS, INSERT])).await?;
+
     let changed = Tables::new("test", &[CREATE_ITEMS, INCREASE]);
     check_refused(
         Database::connect(&url, &changed).await,
         "migration 2 of test has changed",
     )?;
+
     let formatted = Tables::new(
         "test",
         &[CREATE_ITEMS, "INSERT INTO items\r\n  VALUES (1,0)"],
     );
     connect(&url, &formatted).await?;
+
     let older = connect(&url, &ITEMS).await?;
     assert_eq!(integers(&older, AMOUNTS).await?, [0]);
     Ok(())
@@ -115,6 +122,7 @@ async fn a_failed_migration_is_named_and_can_be_corrected(backend: &Backend) -> 
             "migration 3 of test fails",
         )?;
     }
+
     let corrected = Tables::new("test", &[CREATE_ITEMS, INSERT, INCREASE]);
     let database = connect(&url, &corrected).await?;
     assert_eq!(integers(&database, AMOUNTS).await?, [1]);

@@ -37,6 +37,7 @@ async fn tls_follows_the_rules_of_psql(_: &Backend) -> Result<()> {
         let is_reloaded = async || is_encrypted(url).await.ok().filter(|it| *it == expected);
         wait_until("the server has read its files", TIMEOUT, is_reloaded).await
     };
+
     let file = |name: &str| format!("{CERTIFICATES}/{name}.pem");
     fs::write(server.path("server.key"), fs::read(file("key"))?)?;
     for (certificate, right, wrong) in [
@@ -53,11 +54,13 @@ async fn tls_follows_the_rules_of_psql(_: &Backend) -> Result<()> {
         let refused = Database::connect(&verified("verify-ca", wrong), &ITEMS).await;
         check_refused(refused, "trusted")?;
     }
+
     for (kind, mode, expected) in [("hostssl", "allow", true), ("hostnossl", "prefer", false)] {
         let rules = format!("local all all trust\n{kind} all all all trust\n");
         fs::write(server.path("data/pg_hba.conf"), rules)?;
         reload(&format!("{url}?sslmode={mode}"), expected).await?;
     }
+
     let refused = Database::connect(&format!("{url}?sslmode=require"), &ITEMS).await;
     check_refused(refused, "no pg_hba.conf entry")
 }
@@ -73,13 +76,16 @@ async fn a_session_follows_a_failover(backend: &Backend) -> Result<()> {
             "ALTER ROLE {role} SET default_transaction_read_only = {value}"
         ))
     };
+
     let two_hosts = url.replace('@', &format!("@127.0.0.1:{},", free_port()));
     let primary = format!("{two_hosts}?target_session_attrs=read-write");
     set_read_only("on")?;
     assert!(Database::connect(&primary, &ITEMS).await.is_err());
+
     let database = connect(&two_hosts, &ITEMS).await?;
     set_read_only("off")?;
     connect(&primary, &ITEMS).await?;
+
     let insert = async || {
         let mut session = database.acquire(Access::Write).await?;
         session

@@ -78,6 +78,7 @@ async fn moves_under_concurrent_writes_lose_and_duplicate_nothing(backend: &Back
         }
         Ok(ids)
     };
+
     let mover = async {
         for target in [1, 0, 1, 1] {
             let enough = writes.get() + 10;
@@ -90,6 +91,7 @@ async fn moves_under_concurrent_writes_lose_and_duplicate_nothing(backend: &Back
         is_done.set(true);
         Ok(())
     };
+
     let writers = [(0, moving), (1, moving), (1, moving), (1, staying)].map(writer);
     let (written, ()) = tokio::try_join!(try_join_all(writers), mover)?;
     let mut moved = written[..3].concat();
@@ -149,6 +151,7 @@ async fn shards_in_the_wrong_order_or_missing_are_refused(backend: &Backend) -> 
         backend.url().await?,
     ];
     move_to(&open(&urls[..2]).await?, Bucket::of_user("alice"), 1).await?;
+
     for (order, expected) in [
         (&[1, 0][..], "in the original order"),
         (&[0, 0], "list each shard once"),
@@ -208,6 +211,7 @@ async fn the_barrier_holds_after_a_move(backend: &Backend) -> Result<()> {
         retry(attempt).await
     };
     assert!(first_time("before").await?);
+
     move_to(&shards, bucket, 1).await?;
     assert!(!first_time("before").await?);
     assert!(first_time("after").await?);

@@ -27,12 +27,14 @@ const IDS: &str = "SELECT id FROM items ORDER BY id";
 async fn values_of_each_type_and_null_are_read_back(backend: &Backend) -> Result<()> {
     const CREATE: &str =
         "CREATE TABLE t (id {serial}, i BIGINT, r DOUBLE PRECISION, k {key}, t {text}, b {bytes})";
+
     let database = backend.open(&Tables::new("test", &[CREATE])).await?;
     let key = "订单 é 🦀 ' \\ ?";
     let (text, bytes) = (
         key.repeat(5000),
         (0..=255).cycle().take(70_000).collect::<Vec<u8>>(),
     );
+
     let insert = "INSERT INTO t (i, r, k, t, b) VALUES (?, ?, ?, ?, ?)";
     for row in [
         values![i64::MIN, 0.1, key, &text, bytes.clone()],
@@ -47,9 +49,11 @@ async fn values_of_each_type_and_null_are_read_back(backend: &Backend) -> Result
     ] {
         assert_eq!(database.execute(insert, row).await?, 1);
     }
+
     let rows = database
         .query("SELECT i, r, k, t, b FROM t ORDER BY id", values![])
         .await?;
+
     let read = |row: &catena_data::Row| -> Result<_> {
         Ok((
             row.integer(0)?,
@@ -59,16 +63,20 @@ async fn values_of_each_type_and_null_are_read_back(backend: &Backend) -> Result
             row.bytes(4)?,
         ))
     };
+
     assert!(read(&rows[0])? == (i64::MIN, 0.1, key.to_owned(), text, bytes));
     assert_eq!(
         read(&rows[2])?,
         (1, -1e300, String::new(), String::new(), Vec::new())
     );
+
     for column in 0..5 {
         assert!(rows[1].is_null(column)? && !rows[2].is_null(column)?);
     }
+
     let sum = "SELECT CAST(SUM(i) AS {integer}) FROM t";
     assert_eq!(integers(&database, sum).await?, [i64::MIN + 1]);
+
     let unchanged = database
         .execute("UPDATE t SET i = 1 WHERE i = ?", values![1])
         .await?;
@@ -81,6 +89,7 @@ async fn keys_are_compared_byte_by_byte(backend: &Backend) -> Result<()> {
     let database = backend.open(&tables).await?;
     let longest = "é".repeat(256);
     let keys = ["A", "B", "a", "a ", "e", "é", &longest, "🦀", "🦞"];
+
     let insert = "INSERT INTO t VALUES (?)";
     for is_new in [true, false] {
         for key in keys {
@@ -91,11 +100,13 @@ async fn keys_are_compared_byte_by_byte(backend: &Backend) -> Result<()> {
             );
         }
     }
+
     let rows = database
         .query("SELECT k FROM t ORDER BY k", values![])
         .await?;
     let sorted: Result<Vec<_>, _> = rows.iter().map(|row| row.text(0)).collect();
     assert_eq!(sorted?, keys);
+
     let found = database
         .query("SELECT k FROM t WHERE k = ?", values!["a"])
         .await?;
@@ -116,6 +127,7 @@ async fn dropped_and_cancelled_transactions_are_rolled_back(backend: &Backend) -
         drop(tx);
         drop(database.begin().now_or_never());
     }
+
     database.execute(INSERT, values![3]).await?;
     assert_eq!(integers(&database, IDS).await?, [3]);
     assert_eq!(outbox::backlog(&database).await?.messages, 0);
@@ -160,6 +172,7 @@ async fn a_database_that_takes_no_writes_is_reported(backend: &Backend) -> Resul
             "CREATE TEMPORARY TABLE items (id BIGINT, amount CHAR(255)) ENGINE = MEMORY MAX_ROWS = 1",
         ],
     };
+
     for cause in causes {
         let mut tx = database.begin().await?;
         tx.execute(cause, values![]).await?;
@@ -168,6 +181,7 @@ async fn a_database_that_takes_no_writes_is_reported(backend: &Backend) -> Resul
         let refused = refused.context(*cause)?;
         assert!(refused.is(&DB_NOT_WRITABLE), "{cause}: {refused:?}");
     }
+
     database.execute(INSERT, values![-1]).await?;
     assert_eq!(integers(&database, IDS).await?, [-1]);
     Ok(())
@@ -191,6 +205,7 @@ async fn a_lock_conflict_can_be_repeated(backend: &Backend) -> Result<()> {
         let (first, second) = tokio::join!(cross(first, 2), cross(second, 1));
         first.and(second)
     };
+
     // On a busy machine, the time limit can come first.
     while !conflict().await.is_err_and(|error| error.is(&DB_BUSY)) {}
     assert_eq!(
@@ -208,13 +223,16 @@ async fn the_defaults_of_a_server_have_no_effect(backend: &Backend) -> Result<()
     database.begin().await?.commit().await?;
     database.execute(insert, values![1, ""]).await?;
     assert_eq!(integers(&other, count).await?, [1], "it is committed");
+
     let Some(kind) = backend.kind else {
         return Ok(());
     };
+
     let mut tx = database.begin().await?;
     tx.query(count, values![]).await?;
     other.execute(insert, values![2, ""]).await?;
     assert_eq!(tx.query(count, values![]).await?[0].integer(0)?, 2);
+
     if kind == DatabaseKind::Postgres {
         let syncs = tx.query("SHOW synchronous_commit", values![]).await?;
         assert_eq!(syncs[0].text(0)?, "on");

@@ -104,6 +104,7 @@ impl Authority {
             Holder::Client(name) => (name, Vec::new(), &[Usage::ClientAuth]),
             Holder::Server(host) => (SERVER_NAME, vec![host.clone()], &[Usage::ServerAuth]),
         };
+
         let subject = Subject {
             common_name,
             hosts,

@@ -72,6 +72,7 @@ pub(crate) fn entries(path: &Path, keeps: fn(&Path) -> bool) -> Result<Vec<Strin
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.with_context(context)?,
     };
+
     let mut names = Vec::new();
     for entry in entries {
         let entry = entry.with_context(context)?;

@@ -196,6 +196,7 @@ async fn clear_alarms_of_removed(remote: &Remote) -> Result<(), Error> {
             MaintenanceClient::new(channel).alarm(request).await
         })
     };
+
     let members = list(remote, true).await?;
     for alarm in call(pb::AlarmRequest::default()).await?.alarms {
         if is_removed(&members, alarm.member_id) {

@@ -91,13 +91,16 @@ fn renewal_replaces_only_the_certificates() {
     let path = dir.path().join("new");
     let directory = create(&path, "a,fd00::2").unwrap();
     add_client(&directory, "shop", 1).unwrap();
+
     let key = path.join("admin/ca.key");
     let from_windows = fs::read_to_string(&key).unwrap().replace('\n', "\r\n");
     fs::write(&key, format!("\u{feff}{from_windows}")).unwrap();
+
     let before = files(&path);
     drop(directory);
     let mut renewed = renew_all(&Directory::open(&path, BINARY).unwrap(), 60).unwrap();
     renewed.sort();
+
     let mut changed = files(&path);
     changed.retain(|file, text| before[file] != *text);
     assert_eq!(changed.into_keys().collect::<Vec<_>>(), renewed);
@@ -124,6 +127,7 @@ fn renewal_with_an_unusable_key_changes_nothing() {
 #[test]
 fn only_other_machines_can_renew_a_certificate_and_for_thirty_years() {
     const DAY: i64 = 24 * 60 * 60;
+
     let dir = tempfile::tempdir().unwrap();
     let description = describe("a,b", "auto-renew = true").unwrap();
     let path = dir.path().join("new");
@@ -131,6 +135,7 @@ fn only_other_machines_can_renew_a_certificate_and_for_thirty_years() {
     let machines = directory.machines().unwrap();
     let [own, mut other] =
         [0, 1].map(|index| Renewals::read(&machines[index].folder.join("renewals")).unwrap());
+
     let mut held = read_certificate(&machines[0]).unwrap();
     for time in (0..30 * 365).map(|day| now() + day * DAY) {
         assert!(own.due(time).all(|due| due.key_id != held.key_id));
@@ -142,6 +147,7 @@ fn only_other_machines_can_renew_a_certificate_and_for_thirty_years() {
                 && (181..=365).contains(&((held.validity.end - time) / DAY))
         );
     }
+
     let restored = other.clone();
     other.lock_out(held.key_id);
     other.merge(restored);

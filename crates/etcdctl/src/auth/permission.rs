@@ -27,6 +27,7 @@ pub(super) fn key_range(
             "--from-key and --prefix flags are mutually exclusive",
         ));
     }
+
     let bytes = |text: &String| Bytes::copy_from_slice(text.as_bytes());
     let unlimited = Bytes::from_static(NO_LIMIT);
     match (keys, prefix || from_key) {

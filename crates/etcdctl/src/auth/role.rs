@@ -113,6 +113,7 @@ impl RoleCommand {
                 if keys.is_empty() {
                     return Err(Failure::arguments(GRANT_USAGE));
                 }
+
                 let perm_type = permission_type(kind)?;
                 let (key, range_end) = key_range(keys, *prefix, *from_key)?;
                 let permission = Permission {

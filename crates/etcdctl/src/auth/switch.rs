@@ -82,10 +82,12 @@ async fn enable(session: &Session) -> Result<(), Failure> {
         Err(failure) if failure == Failure::error(ROOT_ROLE_MISSING) => {}
         enabled => return enabled.map(drop),
     }
+
     let role = AuthRoleAddRequest {
         name: ROOT.to_owned(),
     };
     send!(session, role_add, role)?;
+
     let grant = AuthUserGrantRoleRequest {
         user: ROOT.to_owned(),
         role: ROOT.to_owned(),

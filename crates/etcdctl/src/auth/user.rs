@@ -199,6 +199,7 @@ async fn get(session: &Session, name: &str, detail: bool) -> Result<(), Failure>
     if !detail {
         return session.printer.print(&User { name, response });
     }
+
     print_bytes(format!("User: {name}\n").as_bytes())?;
     for role in response.roles {
         print_bytes(b"\n")?;

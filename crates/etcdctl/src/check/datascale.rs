@@ -39,6 +39,7 @@ impl DatascaleCommand {
         let first: Vec<String> = globals.endpoints().into_iter().take(1).collect();
         let member = globals.connect_to(&first).await?;
         let before = resident_bytes(&member, &first[0]).await?;
+
         let writes = Writes {
             count,
             duration: None,
@@ -51,6 +52,7 @@ impl DatascaleCommand {
             workload.client_count(),
         );
         print_bytes(start.as_bytes())?;
+
         let errors = workload.write(writes).await?.error_lines();
         let after = resident_bytes(&member, &first[0]).await;
         workload.clean_up().await?;
@@ -58,6 +60,7 @@ impl DatascaleCommand {
             print_bytes(errors.as_bytes())?;
             return Err(Failure::error(""));
         }
+
         let megabytes = (after? - before) / f64::from(1 << 20);
         let result = format!("PASS: Approximate system memory used : {megabytes:.2} MB.\n");
         print_bytes(result.as_bytes())
@@ -76,6 +79,7 @@ async fn resident_bytes(member: &Session, endpoint: &str) -> Result<f64, Failure
     if let Some(bytes) = metrics.ok().as_deref().and_then(value) {
         return Ok(bytes);
     }
+
     let cause = match timeout(member.timeout, get_without_tls(endpoint)).await {
         Ok(Ok(metrics)) => match value(&metrics) {
             Some(bytes) => return Ok(bytes),
@@ -84,6 +88,7 @@ async fn resident_bytes(member: &Session, endpoint: &str) -> Result<f64, Failure
         Ok(Err(error)) => error.to_string(),
         Err(elapsed) => elapsed.to_string(),
     };
+
     Err(Failure::error(format!(
         "cannot read {MEMORY_METRIC} from /metrics of the first endpoint: {cause}"
     )))

@@ -32,6 +32,7 @@ impl PerfCommand {
         crate::print_to_stderr(format_args!(
             "Sending {rate} writes/s for {SECONDS} seconds"
         ));
+
         let writes = Writes {
             count: rate * SECONDS,
             duration: Some(Duration::from_secs(SECONDS.into())),
@@ -39,6 +40,7 @@ impl PerfCommand {
             value_bytes: 1024,
         };
         let measurement = workload.write(writes).await?;
+
         // The result is also of interest if the cluster is too slow to delete the keys.
         let cleaned = workload.clean_up().await;
         let (report, has_passed) = report(&measurement, rate);
@@ -57,6 +59,7 @@ fn report(measurement: &Measurement, rate: u32) -> (String, bool) {
     let mean = latencies().sum::<f64>() / count.max(1.0);
     let squares = latencies().fold(0.0, |sum, latency| sum + (latency - mean).powi(2));
     let deviation = (squares / count.max(1.0)).sqrt();
+
     let mut text = measurement.error_lines();
     let mut has_passed = text.is_empty();
     for (is_met, if_met, if_missed, value) in [

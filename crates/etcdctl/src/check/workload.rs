@@ -111,10 +111,12 @@ impl<'a> Workload<'a> {
                 "--prefix is empty, so the check would delete all keys of the store",
             ));
         }
+
         let mut clients = Vec::new();
         for _ in 0..flags.select([50, 200, 500, 1000])? {
             clients.push(globals.connect().await?);
         }
+
         let first_key = RangeRequest {
             limit: 1,
             ..request::get_prefix(prefix.to_owned())
@@ -126,6 +128,7 @@ impl<'a> Workload<'a> {
                 quote(prefix)
             )));
         }
+
         Ok(Self {
             flags,
             prefix,
@@ -144,6 +147,7 @@ impl<'a> Workload<'a> {
         let measurement = RefCell::default();
         let write = |client| self.write_with(client, writes, start, &next, &measurement);
         let mut clients = join_all(self.clients.iter().map(write));
+
         let signal = stop_signal()?;
         tokio::select! {
             _ = &mut clients => {}
@@ -155,6 +159,7 @@ impl<'a> Workload<'a> {
                 return Err(Failure::interrupted("the check was interrupted"));
             }
         }
+
         Ok(Measurement {
             elapsed: start.elapsed(),
             ..measurement.take()
@@ -180,6 +185,7 @@ impl<'a> Workload<'a> {
                 }
                 sleep_until(start + duration * number / writes.count).await;
             }
+
             let mut key = format!("{}{:016x}", self.prefix, random.hash_one(number)).into_bytes();
             key.resize(self.prefix.len() + writes.key_bytes, b'0');
             let sent = Instant::now();
@@ -205,6 +211,7 @@ impl<'a> Workload<'a> {
             session.store.compact(request).await?;
             print_bytes(format!("Compacted with revision {revision}\n").as_bytes())?;
         }
+
         if self.flags.auto_defrag {
             for endpoint in self.globals.endpoints() {
                 let quoted = quote(&endpoint);

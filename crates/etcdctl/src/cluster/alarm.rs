@@ -40,6 +40,7 @@ impl AlarmCommand {
                 "alarm {name} command accepts no arguments"
             )));
         }
+
         let session = globals.connect().await?;
         let response = match self {
             Self::List { .. } => session.request(alarms).await?,

@@ -43,6 +43,7 @@ impl DefragCommand {
                 }
             }
         }
+
         if failed {
             return Err(Failure::error(""));
         }

@@ -85,6 +85,7 @@ fn report_health(list: HealthList, printer: &Printer) -> Result<(), Failure> {
     if unhealthy().next().is_none() {
         return Ok(());
     }
+
     if printer.format == Format::Simple {
         for Health {
             endpoint, error, ..
@@ -143,10 +144,12 @@ async fn health(endpoint: &str, globals: &GlobalFlags) -> Result<Health, Failure
             error: error_text(&error),
         });
     }
+
     let start = Instant::now();
     let read = session
         .try_request(async |store| store.range(request::get("health")).await)
         .await;
+
     let took = duration(start.elapsed());
     let error = match read {
         Err(error) if error.to_string() != PERMISSION_DENIED => error_text(&error),

@@ -90,6 +90,7 @@ impl StatusList {
             "downgrade target version",
             "downgrade enabled",
         ];
+
         let rows = self.0.iter();
         Table::new(
             &titles,
@@ -105,6 +106,7 @@ fn row(endpoint: &str, status: &StatusResponse) -> Vec<String> {
     let size = |bytes: i64| humanized(bytes.cast_unsigned());
     let used = status.db_size_in_use.saturating_mul(100);
     let unused = 100 - used.checked_div(status.db_size).unwrap_or(100);
+
     let downgrade = status.downgrade_info.clone().unwrap_or_default();
     vec![
         endpoint.to_owned(),
@@ -132,6 +134,7 @@ fn status_json(status: &StatusResponse) -> Object {
             .optional("enabled", info.enabled)
             .optional("targetVersion", &info.target_version)
     });
+
     Object::default()
         .optional("header", status.header)
         .optional("version", &status.version)
@@ -168,6 +171,7 @@ impl Response for StatusList {
             text.header(status.header);
             text.quoted("Version", &status.version);
             text.quoted("StorageVersion", &status.storage_version);
+
             text.field("DBSize", status.db_size);
             text.field("DBSizeInUse", status.db_size_in_use);
             text.field("DBSizeQuota", status.db_size_quota);
@@ -177,6 +181,7 @@ impl Response for StatusList {
             text.field("RaftTerm", status.raft_term);
             text.field("RaftAppliedIndex", status.raft_applied_index);
             text.field("Errors", format!("[{}]", status.errors.join(" ")));
+
             text.quoted("Endpoint", endpoint);
             text.quoted("DowngradeTargetVersion", &downgrade.target_version);
             text.field("DowngradeEnabled", downgrade.enabled);

@@ -126,6 +126,7 @@ fn settings(response: &MemberAddResponse, name: &str, peer_urls: &str) -> String
                 .map(move |url| format!("{name}={url}"))
         })
         .collect();
+
     format!(
         "\nETCD_NAME={}\nETCD_INITIAL_CLUSTER={}\nETCD_INITIAL_ADVERTISE_PEER_URLS={}\nETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
         quote(name),

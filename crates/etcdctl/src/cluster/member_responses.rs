@@ -106,6 +106,7 @@ fn members_table(members: &[Member]) -> Table {
         "Client Addrs",
         "Is Learner",
     ];
+
     let rows = members.iter().map(|member| {
         let is_started = !member.name.is_empty();
         vec![
@@ -135,6 +136,7 @@ fn list_json(
             .optional("raft_term", header.raft_term),
         false => Object::default().header_fields(&header),
     };
+
     let members: Vec<_> = members
         .iter()
         .map(|member| member_json(member, hex))

@@ -52,6 +52,7 @@ async fn endpoints(cluster: bool, globals: &GlobalFlags) -> Result<Vec<String>, 
     if !cluster {
         return Ok(globals.endpoints());
     }
+
     let session = globals.connect().await?;
     let members = session
         .request(async |store| member_list(store, true).await)
@@ -62,6 +63,7 @@ async fn endpoints(cluster: bool, globals: &GlobalFlags) -> Result<Vec<String>, 
                 "",
             )
         })?;
+
     let urls = members
         .members
         .into_iter()

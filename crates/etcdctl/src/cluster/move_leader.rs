@@ -22,6 +22,7 @@ impl MoveLeaderCommand {
         let [target] = &self.target[..] else {
             return Err(Failure::arguments("move-leader command needs 1 argument"));
         };
+
         let target_id = parse_uint(target, 16).map_err(Failure::arguments)?;
         let endpoints = globals.endpoints();
         for endpoint in &endpoints {
@@ -31,6 +32,7 @@ impl MoveLeaderCommand {
             if status.header.unwrap_or_default().member_id != leader {
                 continue;
             }
+
             // Only the leader accepts the request.
             let request = MoveLeaderRequest { target_id };
             let response = send!(session, MaintenanceClient<_>, move_leader, request)?;
@@ -39,6 +41,7 @@ impl MoveLeaderCommand {
                 header: response.header,
             });
         }
+
         Err(Failure::arguments(format!(
             "no leader endpoint given at [{}]",
             endpoints.join(" ")

@@ -45,6 +45,7 @@ impl SnapshotCommand {
                 "snapshot save expects one argument <filename>",
             ));
         };
+
         let endpoints = globals.endpoints();
         let session = globals.connect().await?;
         if endpoints.len() != 1 {
@@ -53,10 +54,12 @@ impl SnapshotCommand {
                 endpoints.join(" ")
             )));
         }
+
         // A store that cannot be reached is reported within the usual timeout. A member first reads
         // its whole data for a snapshot, which can take longer.
         let reached = session.request(super::status).await;
         reached.map_err(|failure| failure.with_code(5))?;
+
         let session = globals.without_default_timeout().connect().await?;
         let version = save(&session, file).await?;
         let mut text = format!("Snapshot saved at {}\n", file.display());
@@ -81,6 +84,7 @@ async fn save(session: &Session, file: &Path) -> Result<String, Failure> {
             .map_err(|error| io_failure("could not rename", &part, &error)),
         Err(failure) => Err(failure),
     };
+
     if saved.is_err() {
         // If the file cannot be removed, the next snapshot replaces it.
         let _left_behind = fs::remove_file(&part);
@@ -103,6 +107,7 @@ async fn receive(session: &Session, mut file: File, path: &Path) -> Result<Strin
         )
         .await
         .map_err(|error| Failure::from(error).with_code(5))?;
+
     let (mut version, mut size) = (String::new(), 0);
     loop {
         let part = timeout(session.timeout, parts.message()).await;
@@ -115,15 +120,18 @@ async fn receive(session: &Session, mut file: File, path: &Path) -> Result<Strin
         if version.is_empty() {
             version = part.version;
         }
+
         size += part.blob.len() as u64;
         file.write_all(&part.blob)
             .map_err(|error| io_failure("could not write", path, &error))?;
     }
+
     if size % SECTOR_BYTES != HASH_BYTES {
         return Err(Failure::interrupted(format!(
             "sha256 checksum not found [bytes: {size}]"
         )));
     }
+
     file.sync_all()
         .map_err(|error| io_failure("could not sync", path, &error))?;
     Ok(version)

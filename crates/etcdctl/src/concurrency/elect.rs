@@ -80,6 +80,7 @@ async fn lead(
         () = &mut stopped => return Err(Failure::error("context canceled")),
         _ = lease.lost() => return Err(Failure::error("elect: session expired")),
     };
+
     let leader = won.leader.unwrap_or_default();
     let found = store.range(request::get(leader.key.clone())).await?;
     session.printer.print(&found)?;

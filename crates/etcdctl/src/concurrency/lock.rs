@@ -34,14 +34,17 @@ impl LockCommand {
                 "lock takes a lock name argument and an optional command to execute",
             ));
         };
+
         let session = globals.connect().await?;
         let mut options = SessionOptions::default();
         // As in etcdctl, a TTL that is not positive means the default of 60 seconds.
         if self.ttl > 0 {
             options.ttl_secs = self.ttl;
         }
+
         let lease = session.open_lease(options).await?;
         let held = hold(&session, &lease, name, command).await;
+
         // The lease expires if it cannot be revoked.
         let _expires_later = lease.close().await;
         held
@@ -62,6 +65,7 @@ async fn hold(
         () = &mut stopped => return Err(Failure::error("context canceled")),
         _ = lease.lost() => return Err(Failure::error("session expired")),
     };
+
     let key = locked.key;
     if !command.is_empty() {
         let revision = locked.header.unwrap_or_default().revision;
@@ -75,10 +79,12 @@ async fn hold(
         unlocked?;
         return Ok(());
     }
+
     let found = store.range(request::get(key.clone())).await?;
     if found.kvs.is_empty() {
         return Err(Failure::error("lock lost on init"));
     }
+
     session.printer.print(&found)?;
     tokio::select! {
         () = stopped => {}

@@ -55,6 +55,7 @@ impl DelCommand {
                 ));
             }
         };
+
         let selection = Selection::new(self.prefix, self.from_key)?;
         let (key, range_end) = selection.interval(first, second.map(OsString::as_os_str))?;
         if second.is_some() && !self.range {
@@ -66,6 +67,7 @@ impl DelCommand {
             ));
             tokio::time::sleep(RANGE_DELAY).await;
         }
+
         Ok(DeleteRangeRequest {
             key,
             range_end,

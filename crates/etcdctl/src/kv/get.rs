@@ -92,6 +92,7 @@ impl GetCommand {
                 false => store.range(request.clone()).await,
             })
             .await?;
+
         if self.count_only && session.printer.format != Format::Fields {
             return Err(Failure::arguments(
                 "--count-only is only for `--write-out=fields`",
@@ -102,6 +103,7 @@ impl GetCommand {
                 "print-value-only is only for `--write-out=simple`",
             ));
         }
+
         session.printer.style.values_only = self.print_value_only;
         session.printer.print(&response)
     }
@@ -113,16 +115,19 @@ impl GetCommand {
                 "get command needs one argument as key and an optional argument as range_end",
             ));
         };
+
         let selection = Selection::new(self.prefix, self.from_key)?;
         if self.keys_only && self.count_only {
             return Err(Failure::arguments(
                 "`--keys-only` and `--count-only` cannot be set at the same time, choose one",
             ));
         }
+
         let serializable = is_serializable(&self.consistency)?;
         let range_end = self.keys.get(1).map(OsString::as_os_str);
         let (key, range_end) = selection.interval(key, range_end)?;
         let (sort_order, sort_target) = self.sorting()?;
+
         check_bounds("CreateRev", self.min_create_rev, self.max_create_rev)?;
         check_bounds("ModRev", self.min_mod_rev, self.max_mod_rev)?;
         Ok(RangeRequest {
@@ -152,6 +157,7 @@ impl GetCommand {
                 return Err(Failure::unsupported(format!("bad sort order {order}")));
             }
         };
+
         let target = match self.sort_by.to_uppercase().as_str() {
             "" | "KEY" => SortTarget::Key,
             "CREATE" => SortTarget::Create,
@@ -163,6 +169,7 @@ impl GetCommand {
                 return Err(Failure::unsupported(format!("bad sort target {target}")));
             }
         };
+
         // The store returns keys in this order anyway, and applies the limit early only if no order
         // is requested.
         match (order, target) {
@@ -203,6 +210,7 @@ async fn range_stream(
             client.range_stream(request).await
         })
         .await?;
+
     let mut joined = RangeResponse::default();
     while let Some(part) = parts.message().await.map_err(Error::from)? {
         let part = part.range_response.unwrap_or_default();

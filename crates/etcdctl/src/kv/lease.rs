@@ -163,6 +163,7 @@ async fn keep_alive(id: i64, session: &Session) -> Result<(), Failure> {
             },
         }
     }
+
     match session.printer.format {
         Format::Simple => print_bytes(format!("lease {id:016x} expired or revoked.\n").as_bytes()),
         _ => Ok(()),
@@ -287,6 +288,7 @@ impl Response for TimeToLive {
         if granted_ttl == 0 && ttl == -1 {
             return text.line(format!("lease {id:016x} already expired"));
         }
+
         let line = format!("lease {id:016x} granted with TTL({granted_ttl}s), remaining({ttl}s)");
         let mut line = line.into_bytes();
         if self.keys {

@@ -60,6 +60,7 @@ impl PutCommand {
             None if self.ignore_value => Bytes::new(),
             None => read_value()?,
         };
+
         let lease = parse_int(&self.lease, 16).map_err(|error| {
             Failure::arguments(format!("bad lease ID ({error}), expecting ID in Hex"))
         })?;

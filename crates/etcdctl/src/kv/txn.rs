@@ -27,12 +27,15 @@ impl TxnCommand {
         if !self.arguments.is_empty() {
             return Err(Failure::arguments("txn command does not accept argument"));
         }
+
         let session = globals.connect().await?;
         self.prompt("compares:")?;
         let compare = read_compares()?;
         self.prompt("success requests (get, put, del):")?;
+
         let success = read_operations().await?;
         self.prompt("failure requests (get, put, del):")?;
+
         let failure = read_operations().await?;
         let request = TxnRequest {
             compare,

@@ -36,6 +36,7 @@ pub(super) async fn parse_operation(line: &[u8]) -> Result<RequestOp, Failure> {
             "invalid txn compare request: {text}"
         )));
     }
+
     let command = Operation::augment_subcommands(clap::Command::new("txn").no_binary_name(true));
     let arguments = arguments.into_iter().map(OsString::from_vec);
     let operation = command_line::with_go_syntax(command)
@@ -63,6 +64,7 @@ pub(super) fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
             "; got {target}({key}) {operator} {value}"
         )));
     }
+
     let result = match operator.as_str() {
         "=" => CompareResult::Equal,
         "!=" => CompareResult::NotEqual,
@@ -70,6 +72,7 @@ pub(super) fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
         "<" => CompareResult::Less,
         _ => return Err(malformed(&format!(" (unknown operator {operator})"))),
     };
+
     let number = |base| {
         let number = parse_int(&String::from_utf8_lossy(&value), base);
         number.map_err(|_| Failure::input(format!("invalid txn compare request: {text}")))
@@ -85,6 +88,7 @@ pub(super) fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
         "lease" => (CompareTarget::Lease, TargetUnion::Lease(number(16)?)),
         _ => return Err(malformed(&format!(" (unknown target {target})"))),
     };
+
     Ok(Compare {
         result: result.into(),
         target: target.into(),
@@ -150,6 +154,7 @@ mod tests {
             ..catena_client::request::put("a b", "v")
         };
         assert_eq!(put, expected.op());
+
         for (line, reason) in [
             ("put", "invalid txn compare request: put"),
             ("foo k", "invalid txn request: foo k"),

@@ -65,9 +65,11 @@ impl WatchCommand {
         if self.interactive {
             return interactive(globals.connect().await?, &variables).await;
         }
+
         let last = env::args_os().next_back();
         let request = self.request(&variables, last.is_some_and(|last| last == "--"))?;
         let session = globals.connect().await?;
+
         // Keeps the channel open.
         let (_progress, requested) = watch::channel(());
         let follower = Follower {
@@ -91,6 +93,7 @@ impl WatchCommand {
                 "bad number of arguments (found separator --, but no commands)",
             ));
         }
+
         let keys = match (&variables.0[..], &self.keys[..]) {
             ([], []) => return Err(Failure::arguments("bad number of arguments")),
             ([], keys) | (keys, []) => keys,
@@ -100,6 +103,7 @@ impl WatchCommand {
                 ));
             }
         };
+
         let (key, range_end) = match keys {
             [_, _] if self.prefix => {
                 return Err(Failure::arguments(
@@ -113,6 +117,7 @@ impl WatchCommand {
             }
             keys => (data(&keys[0]), bytes::Bytes::new()),
         };
+
         Ok(WatchCreateRequest {
             key,
             range_end,
@@ -170,12 +175,14 @@ async fn interactive(session: Session, variables: &KeyVariables) -> Result<(), F
             Ok(_) => Some("EOF".to_owned()),
             Err(error) => Some(error.to_string()),
         };
+
         if let Some(end) = end {
             return Err(Failure::input(format!(
                 "error reading watch request line: {end}"
             )));
         }
         line.pop();
+
         let text = String::from_utf8_lossy(&line).into_owned();
         let arguments = split_arguments(&line).map_err(|_| Failure::input("invalid syntax"))?;
         match arguments.first().map(Vec::as_slice) {
@@ -193,6 +200,7 @@ async fn interactive(session: Session, variables: &KeyVariables) -> Result<(), F
                     // Progress requests from before this line are not for this watch.
                     progress: progress.subscribe(),
                 };
+
                 followers.spawn(async move {
                     if let Err(failure) = follower.run(opened).await {
                         // The other task is still reading standard input.
@@ -260,10 +268,12 @@ impl Follower {
         if response.is_progress() {
             print_bytes(format!("progress notify: {revision}\n").as_bytes())?;
         }
+
         self.printer.print(response)?;
         if self.program.is_empty() {
             return Ok(());
         }
+
         for event in &response.events {
             let ran = program::run(&self.program, event_variables(event, revision)).await;
             if let Err(failure) = ran {

@@ -20,6 +20,7 @@ pub fn discover(service: &str, suffix: &str, domain: &str) -> io::Result<Discove
     let dash = if suffix.is_empty() { "" } else { "-" };
     let name = |tls: &str| format!("_{service}{tls}{dash}{suffix}._tcp.{domain}");
     let (secure, plain) = (name("-ssl"), name(""));
+
     let mut discovered = Discovered::default();
     for (scheme, name) in [("https", &secure), ("http", &plain)] {
         match resolver.lookup(name) {
@@ -30,6 +31,7 @@ pub fn discover(service: &str, suffix: &str, domain: &str) -> io::Result<Discove
             Err(error) => discovered.warning = Some(format!("cannot look up {name}: {error}")),
         }
     }
+
     if discovered.urls.is_empty() {
         let absent = || format!("there are no SRV records for {secure} or {plain}");
         return Err(io::Error::other(discovered.warning.unwrap_or_else(absent)));

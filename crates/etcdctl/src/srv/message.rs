@@ -94,16 +94,19 @@ fn targets(message: &[u8], mut offset: usize) -> Option<BTreeSet<String>> {
         let (_owner, fields) = labels(message, offset)?;
         let data = fields + 10;
         offset = data + usize::from(number(message, fields + 8)?);
+
         let up_to_record = message.get(..offset)?;
         if number(message, fields)? != TYPE_SRV {
             continue;
         }
+
         let port = number(up_to_record, data + 4)?;
         let (host, _end) = labels(up_to_record, data + 6)?;
         // The host becomes a part of a URL, and of a list of URLs.
         if !host.iter().copied().all(is_label) {
             return None;
         }
+
         // The target "." means that the service is not available.
         if !host.is_empty() {
             let host = String::from_utf8(host.join(&b'.')).ok()?;

@@ -62,6 +62,7 @@ impl Resolver {
                 _ => {}
             }
         }
+
         if servers.is_empty() {
             servers.push((Ipv4Addr::LOCALHOST, DNS_PORT).into());
         }
@@ -142,6 +143,7 @@ fn send_datagram(query: &Query, server: SocketAddr) -> io::Result<Vec<u8>> {
     };
     socket.connect(server)?;
     socket.send(query.bytes())?;
+
     let deadline = Instant::now() + TIMEOUT;
     let mut buffer = vec![0; u16::MAX.into()];
     while let Some(left) = deadline.checked_duration_since(Instant::now()) {
@@ -177,6 +179,7 @@ mod tests {
         let resolver = Resolver::parse(text);
         let servers = ["127.0.0.2:53", "[::1]:53"].map(|text| text.parse().unwrap());
         assert_eq!(resolver.servers, servers);
+
         for (name, candidates) in [
             ("_s._tcp.x", "_s._tcp.x.a.svc _s._tcp.x.svc _s._tcp.x"),
             (

@@ -20,6 +20,7 @@ impl CompletionCommand {
                 self.shell.len()
             )));
         };
+
         let shell = match &name[..] {
             "bash" => Shell::Bash,
             "zsh" => Shell::Zsh,
@@ -31,6 +32,7 @@ impl CompletionCommand {
                 )));
             }
         };
+
         let mut script = Vec::new();
         clap_complete::generate(
             shell,

@@ -93,12 +93,14 @@ impl MakeMirrorCommand {
                 "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one",
             ));
         }
+
         let tls = TlsFiles {
             cacert: self.dest_cacert.clone(),
             cert: self.dest_cert.clone(),
             key: self.dest_key.clone(),
             skips_verification: false,
         };
+
         let destination = match self.dest_insecure_transport || destination.contains("://") {
             true => destination.clone(),
             false => format!("https://{destination}"),
@@ -147,6 +149,7 @@ impl Mirror {
             .source
             .request(async |store| store.watch(request.clone()).await)
             .await?;
+
         let mut report = interval_at(Instant::now() + REPORT_INTERVAL, REPORT_INTERVAL);
         loop {
             tokio::select! {
@@ -174,6 +177,7 @@ impl Mirror {
             if page.revision == 0 {
                 page.revision = response.header.unwrap_or_default().revision;
             }
+
             for kv in response.kvs.iter().map(|kv| kv.view()) {
                 let put = request::put(self.renamed(&kv.key), kv.value);
                 self.target
@@ -182,6 +186,7 @@ impl Mirror {
                 *copied += 1;
                 page.key = [&kv.key[..], b"\0"].concat().into();
             }
+
             if !response.more {
                 return Ok(page.revision);
             }

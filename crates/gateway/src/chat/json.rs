@@ -32,6 +32,7 @@ impl JsonCache {
         if message.seq == 0 {
             return format(message).into();
         }
+
         let index = (message.seq % CACHED_MESSAGES as u64) as usize;
         let mut cached = self.0[index].lock();
         // After a restore of the store, another message can have the same number.
@@ -40,6 +41,7 @@ impl JsonCache {
         {
             return json.clone();
         }
+
         let json = Utf8Bytes::from(format(message));
         *cached = Some((message.clone(), json.clone()));
         json

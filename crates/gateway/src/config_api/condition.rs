@@ -97,6 +97,7 @@ impl Conditions {
             if !self.matches(current) || !self.none_matches(current) {
                 return Err(conflict(name, current).into());
             }
+
             let expected = current.map_or(ExpectedVersion::Absent, ExpectedVersion::Version);
             match write(expected).await {
                 Err(catena_config::Error::Conflict { .. }) => {}
@@ -187,6 +188,7 @@ mod tests {
     fn conditions_are_true_for_some_versions() {
         const MATCH: &str = "if-match";
         const NONE_MATCH: &str = "if-none-match";
+
         // The document does not exist.
         let absent = None;
         // Each case has the headers, and the current versions for which all their conditions are true.
@@ -227,6 +229,7 @@ mod tests {
             let error = parse(&[("if-match", value)]).unwrap_err();
             assert_eq!(error.code(), 400, "{value}");
         }
+
         let none = Conditions::require(&HeaderMap::new()).unwrap_err();
         assert_eq!(none.code(), 428);
     }

@@ -99,6 +99,7 @@ pub(super) async fn get(
         }
     };
     let version = current.revision.meta.version;
+
     // A read is harmless, so malformed conditions are ignored.
     let conditions = Conditions::parse(&headers).unwrap_or_default();
     if !conditions.matches(Some(version)) {
@@ -108,6 +109,7 @@ pub(super) async fn get(
     if version > 0 && !conditions.none_matches(Some(version)) {
         return Ok(not_modified(version));
     }
+
     Ok(with_etag(
         version,
         Success::new(DocumentBody::from(current.revision)),
@@ -148,6 +150,7 @@ async fn wait_for_change(
         }
         Ok(current)
     };
+
     tokio::select! {
         waited = timeout(wait, waiting) => waited.ok().transpose(),
         () = api.closing.cancelled() => Ok(None),

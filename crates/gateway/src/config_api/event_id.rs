@@ -147,6 +147,7 @@ mod tests {
             }
             ids
         };
+
         let revisions = [7, 7, 7, 9, 9];
         assert_eq!(
             sent(EventId::after_revision(6), &revisions),

@@ -116,11 +116,13 @@ pub(super) async fn follow(
         retry_at: None,
         _permit: permit,
     };
+
     // Before the stream begins, an error can still be the response.
     let first = events.advance().await?;
     if let Some(upgrade) = upgrade {
         return Ok(websocket::respond(upgrade, first, events, closing));
     }
+
     let stream = stream::iter(first)
         .chain(events.into_stream())
         .map(|event| Ok::<_, Infallible>(event.into_sse()))
@@ -160,6 +162,7 @@ impl EventStream {
                 sleep_until(until).await;
                 self.retry_at = None;
             }
+
             match self.advance().await {
                 Ok(Some(event)) => return event,
                 Ok(None) => {}
@@ -180,6 +183,7 @@ impl EventStream {
             self.last_sent = EventId::after_revision(read_at);
             return Ok(Event::new(read_at, "documents", &documents));
         }
+
         let step = match self.watch {
             Some(_) => self.next_in_watch().await,
             None => self.start_watch().await.map(|()| None),
@@ -206,12 +210,14 @@ impl EventStream {
         let Some((watch, last_read)) = &mut self.watch else {
             return Ok(None);
         };
+
         let event = watch.next().await?;
         *last_read = last_read.next(event.revision);
         if *last_read <= self.last_sent {
             return Ok(None);
         }
         self.last_sent = *last_read;
+
         let kind = match event.meta {
             Some(_) => "published",
             None => "deleted",

@@ -23,6 +23,7 @@ pub(super) async fn redirect(
         .path()
         .strip_prefix(PREFIX)
         .unwrap_or_default();
+
     let segments = Vec::from_iter(path.split('/'));
     if let [ns, app, rest @ ..] = &segments[..]
         && let Ok(name) = AppName::new(ns, app)

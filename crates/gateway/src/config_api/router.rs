@@ -31,6 +31,7 @@ pub(super) struct Api {
 pub fn router(center: ConfigCenter, closing: CancellationToken) -> Router {
     let api = Api { center, closing };
     let waiting = Router::new().route(READ_DOCUMENT.path, READ_DOCUMENT.to(document::get));
+
     // Their timeout ends when the response begins, so it does not limit the event stream.
     let immediate = Router::new()
         .route(PUBLISH_DOCUMENT.path, PUBLISH_DOCUMENT.to(document::put))
@@ -49,6 +50,7 @@ pub fn router(center: ConfigCenter, closing: CancellationToken) -> Router {
         .route(DELETE_GRAY_RULE.path, DELETE_GRAY_RULE.to(gray::remove))
         .route(PROMOTE_GRAY_RULE.path, PROMOTE_GRAY_RULE.to(gray::promote))
         .route_layer(from_fn(with_timeout));
+
     let redirect = from_fn_with_state(api.clone(), other_name::redirect);
     waiting
         .merge(immediate)

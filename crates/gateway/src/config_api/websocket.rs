@@ -46,9 +46,11 @@ async fn send_events(socket: &mut WebSocket, first: Option<Event>, mut events: E
     {
         return;
     }
+
     let mut ping_interval = interval_at(Instant::now() + KEEP_ALIVE, KEEP_ALIVE);
     // After a slow message, the next ping is delayed instead of sent at once.
     ping_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     let mut is_alive = true;
     loop {
         let message = tokio::select! {
@@ -65,6 +67,7 @@ async fn send_events(socket: &mut WebSocket, first: Option<Event>, mut events: E
                 false => return,
             },
         };
+
         if !send(socket, message).await {
             return;
         }

@@ -32,6 +32,7 @@ impl Certificates {
             ServerTls::open(pair.clone())
                 .map_err(|error| format!("the gateway cannot serve HTTPS: {error}"))?;
         }
+
         if trust(settings)?.is_some() && !has_acme {
             return Err("--gateway-acme-ca has no effect without --gateway-acme".to_owned());
         }
@@ -41,6 +42,7 @@ impl Certificates {
                  and give it to all gateways with --config-keys or {CONFIG_KEY_VARIABLE}"
             ));
         }
+
         if settings.get(&REDIRECT_LISTEN).is_some() && files.is_empty() && !has_acme && !has_tls {
             return Err(
                 "--gateway-redirect-listen needs HTTPS: set --gateway-tls-cert or --gateway-acme"
@@ -57,6 +59,7 @@ impl Certificates {
         let Some(directory) = settings.get(&ACME) else {
             return Ok(Self { files, acme: None });
         };
+
         let acme = Acme::new(catena_acme::Options {
             kv: app.kv(),
             namespace: app.namespace(),
@@ -66,6 +69,7 @@ impl Certificates {
         })
         .map_err(|error| error.to_string())?;
         acme.load().await;
+
         let measured = acme.clone();
         app.metrics()
             .add_writer(move |text| measured.write_metrics(text));

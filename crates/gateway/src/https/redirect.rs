@@ -49,6 +49,7 @@ pub(crate) fn redirect_service(
         https_port,
         acme,
     });
+
     // Requests of any kind are redirected.
     let rules = RouteRules {
         timeout: None,
@@ -56,6 +57,7 @@ pub(crate) fn redirect_service(
         is_for_host: true,
         is_forwarded: true,
     };
+
     let chain = Chain::new(app.request_metrics()).with_hosts(Hosts::Any);
     let service = chain
         .layer(Router::new())
@@ -79,6 +81,7 @@ impl PlainPort {
         if let Some(context) = RequestContext::current() {
             context.set_route("plain HTTP");
         }
+
         let path = request.uri().path();
         match path {
             "/readyz" if !self.app.health().is_ready() => {
@@ -87,12 +90,14 @@ impl PlainPort {
             "/readyz" | "/healthz" => return Ok(StatusCode::OK.into_response()),
             _ => {}
         }
+
         let host = host(request).ok_or_else(|| Error::of(&reasons::HOST_REQUIRED))?;
         if let (Some(acme), Some(token)) = (&self.acme, path.strip_prefix(CHALLENGES))
             && let Some(answer) = acme.challenge(&host, token).await
         {
             return Ok(answer.into_response());
         }
+
         // If the client names port 80 and arrives at another, the ports are mapped, as in a container.
         let named = authority(request).and_then(|authority| authority.port_u16());
         let is_mapped = named.unwrap_or(HTTP_PORT) == HTTP_PORT && !self.is_standard;
@@ -100,6 +105,7 @@ impl PlainPort {
             true => String::new(),
             false => format!(":{}", self.https_port),
         };
+
         let target = request.uri().path_and_query().map(|target| target.as_str());
         let target = target
             .filter(|target| target.starts_with('/'))

@@ -41,9 +41,11 @@ impl Kv for FakeStore {
             state.interruptions -= 1;
             return Err(Error::Lost("interrupted by the test".to_owned()));
         }
+
         let created = TargetUnion::CreateRevision(state.kv.create_revision);
         let mut compare = request.compare.iter();
         let succeeded = compare.all(|compare| compare.target_union == Some(created.clone()));
+
         let mut responses = Vec::new();
         match succeeded {
             true => {
@@ -67,6 +69,7 @@ impl Kv for FakeStore {
                 })),
             }),
         }
+
         let header = ResponseHeader {
             revision: state.revision,
             ..ResponseHeader::default()

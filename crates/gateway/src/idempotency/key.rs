@@ -86,6 +86,7 @@ mod tests {
         };
         let one = fingerprint("POST", "/users", b"{}");
         assert_eq!(one, fingerprint("POST", "http://localhost/users", b"{}"));
+
         for other in [
             fingerprint("PATCH", "/users", b"{}"),
             fingerprint("POST", "/users/1", b"{}"),

@@ -94,17 +94,20 @@ async fn handle(
     if !request.headers().contains_key(HEADER) || !accepts_key(&request) {
         return Ok(next.run(request).await);
     }
+
     let (head, body) = request.into_parts();
     let job = head.extensions.get::<JobLease>().copied();
     let key = key::read(&head.headers)?;
     let user = key::user(&head);
     let body = body::read(body).await?;
+
     // The number of jobs has its own limit, and the client of a job cannot send the request again.
     if job.is_none()
         && let Err(wait) = keys.limiter.check(&user)
     {
         return Err(Error::of(&TOO_MANY_IDEMPOTENCY_KEYS).with_retry_after(wait));
     }
+
     let id = hash(&[user.as_bytes(), key.as_bytes()]);
     let fingerprint = fingerprint(&head, &body);
     let handler = next.run(Request::from_parts(head, Body::from(body)));
@@ -114,6 +117,7 @@ async fn handle(
         // A job that is stopped must not continue in a task, because another gateway runs it again.
         return execution.await;
     }
+
     // The task continues if the client disconnects, so it must keep the worker of the request.
     let execution = Admission::move_to_task(execution);
     let task = match RequestContext::current() {
@@ -141,6 +145,7 @@ async fn execute(
         Ok(Err(panic)) => panic.into_response(),
         Err(_late) => Error::of(&reasons::DEADLINE_EXCEEDED).into_response(),
     };
+
     let (response, copy) = StoredResponse::copy(response).await;
     if records.finish(&record, copy.clone()).await.is_err() {
         // Without the record, the request would be executed again.
@@ -232,10 +237,12 @@ mod tests {
                 let (id, fingerprint) = ("id".to_owned(), "request".to_owned());
                 execute(records, tasks, id, fingerprint, job, handler)
             };
+
             let first = send().await.unwrap();
             assert!(!first.headers().contains_key("idempotency-replayed"));
             tasks.close();
             tasks.wait().await;
+
             let second = send().await.unwrap();
             assert!(second.headers().contains_key("idempotency-replayed"));
             assert_eq!(executed.load(Relaxed), 1, "{job:?}");

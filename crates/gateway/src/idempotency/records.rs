@@ -103,6 +103,7 @@ impl Records {
             fingerprint: fingerprint.clone(),
             response: None,
         };
+
         let lease = match job {
             Some(JobLease(lease)) => lease,
             // If the record already exists, this lease is not used, and expires.
@@ -114,6 +115,7 @@ impl Records {
             success: vec![put.op()],
             failure: vec![request::get(key.clone()).op()],
         };
+
         let response = match self.kv.txn(txn).await {
             Ok(response) => response,
             Err(error) => {
@@ -124,6 +126,7 @@ impl Records {
                 return Err(store_error(error));
             }
         };
+
         if response.succeeded {
             let revision = response.header.unwrap_or_default().revision;
             return Ok(Record::New(RunningRecord {
@@ -132,6 +135,7 @@ impl Records {
                 fingerprint,
             }));
         }
+
         let found = response.responses.first().map(request::range_response);
         let found = found.unwrap_or_default();
         let found = found.kvs.first().map(|kv| kv.view());
@@ -171,6 +175,7 @@ impl Records {
             revision,
             fingerprint,
         } = record;
+
         let operation = match response {
             Some(_) => {
                 let finished = StoredRecord {
@@ -181,6 +186,7 @@ impl Records {
             }
             None => request::delete(key.clone()).op(),
         };
+
         let txn = TxnRequest {
             // If the record has expired, the key can belong to another request.
             compare: vec![request::created_at(key.clone(), *revision)],

@@ -34,9 +34,11 @@ impl StoredResponse {
         if !is_final || length.is_none_or(|bytes| bytes > BYTES_MAX as u64) {
             return (response, None);
         }
+
         let (head, body) = response.into_parts();
         // A body of known length is in memory.
         let bytes = to_bytes(body, BYTES_MAX).await.unwrap_or_default();
+
         let copied = HEADERS.iter().filter_map(|name| {
             let value = head.headers.get(name)?.to_str().ok()?;
             Some((name.as_str().to_owned(), value.to_owned()))

@@ -62,6 +62,7 @@ impl Executor {
             Err(error) => return JobResponse::read(error.into_response()).await,
         };
         let context = RequestContext::with_tracer(&request, &self.tracer);
+
         let work = async {
             match recover::catch(self.call(job, lease, request)).await {
                 Ok(Ok(response)) => response,
@@ -69,6 +70,7 @@ impl Executor {
             }
         };
         let response = context.clone().scope(work).await;
+
         // The middleware neither describes the span of a job nor writes its log line.
         context.span().set_name(&format!(
             "job {} {}",
@@ -78,6 +80,7 @@ impl Executor {
         if response.head.status >= 500 {
             context.span().fail(&response.head.status.to_string());
         }
+
         if response.head.status >= 500
             && let Some(error) = context.error()
         {
@@ -122,10 +125,12 @@ impl Executor {
             let Ok(response) = router.oneshot(request).await;
             return Ok(response);
         }
+
         // The routes can have changed since the job was accepted.
         let rules = self.routing.find(&mut request)?;
         let rules = rules.ok_or_else(|| Error::of(&reasons::ROUTE_NOT_FOUND))?;
         let response = routing::respond(request, &router);
+
         // For other requests, the middleware enforces the time limit of the route.
         let limit = rules.timeout;
         match limit.and_then(|limit| Deadline::after(Instant::now(), limit)) {

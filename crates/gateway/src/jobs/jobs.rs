@@ -112,6 +112,7 @@ impl Jobs {
             tracer: app.tracer("gateway"),
         };
         let runner = Runner::new(self.0.store.clone(), executor);
+
         let (is_configured, closing) = (self.0.is_configured.clone(), app.closing());
         let task = AbortOnDropHandle::new(spawn(async move {
             if closing
@@ -122,6 +123,7 @@ impl Jobs {
                 runner.run(closing).await;
             }
         }));
+
         app.on_stop(async {
             if let Err(error) = task.await {
                 tracing::error!(%error, "the task that runs jobs has failed");
@@ -137,6 +139,7 @@ impl Jobs {
             *request.method(),
             Method::POST | Method::PUT | Method::PATCH | Method::DELETE
         );
+
         let has_configured_route = request.extensions().get::<RouteRules>().is_some();
         // Without `--auth`, the header `Authorization` is a credential for the service. The gateway must
         // not store it, and cannot sign a new one.
@@ -178,10 +181,12 @@ impl Jobs {
         if body.len() > BODY_BYTES_MAX {
             return Err(Error::of(&JOB_TOO_LARGE));
         }
+
         let id = format!("{:032x}", rand::random::<u128>());
         let job = JobRequest::new(&id, &head, creator, body);
         let name = job_name(&job.head.user, &id);
         self.0.store.add(&name, &job).await?;
+
         let location = format!("/jobs/{id}");
         let mut response = Success::accepted(location, JobStatus::queued(id)).into_response();
         let applied = HeaderValue::from_static(RESPOND_ASYNC);

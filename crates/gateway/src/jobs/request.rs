@@ -137,6 +137,7 @@ impl JobRequest {
                 headers.append(name, value.clone());
             }
         }
+
         // HTTP/2 has the host in the URI.
         if has_configured_route
             && let Some(authority) = head.uri.authority()
@@ -144,6 +145,7 @@ impl JobRequest {
         {
             headers.insert(header::HOST, host);
         }
+
         if !headers.contains_key(idempotency::HEADER)
             && let Ok(key) = HeaderValue::from_str(id)
         {
@@ -153,10 +155,12 @@ impl JobRequest {
             // The job belongs to the trace of the request that created it.
             context.trace().inject(&mut headers);
         }
+
         let headers = headers.iter().filter_map(|(name, value)| {
             let value = value.to_str().ok()?;
             Some((name.as_str().to_owned(), value.to_owned()))
         });
+
         let target = head.uri.path_and_query();
         Self {
             head: JobHead {
@@ -199,6 +203,7 @@ impl JobRequest {
         let request = headers.fold(request, |request, (name, value)| {
             request.header(name.as_str(), value.as_str())
         });
+
         let body = Body::from(self.body.clone());
         let mut request = request.body(body).map_err(Error::internal)?;
         if let Some(connection) = self.head.connection {
@@ -294,12 +299,15 @@ mod tests {
             is_for_host: false,
             is_forwarded: true,
         });
+
         let job = JobRequest::new("4f", &head, None, Bytes::new());
         let job = JobRequest::decode(&job.encode().unwrap()).unwrap();
         assert!(job.has_configured_route());
+
         let request = job.to_http().unwrap();
         assert_eq!(request.headers()["host"], "shop.example.com");
         assert!(request.extensions().get::<OverTls>().is_some());
+
         let found = request.extensions().get::<Peer>();
         assert_eq!(found.map(|Peer(address)| *address), Some(peer));
     }

@@ -153,6 +153,7 @@ mod tests {
             address: "10.0.0.7:8080".to_owned(),
             reason: "reset".to_owned(),
         };
+
         for (error, reason) in [
             (lost, &reasons::BAD_UPSTREAM_RESPONSE),
             (channel::Error::Deadline, &reasons::DEADLINE_EXCEEDED),

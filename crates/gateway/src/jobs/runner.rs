@@ -94,10 +94,12 @@ impl Runner {
                 jobs = self.store.waiting().await?;
                 continue;
             }
+
             self.users.retain(|(task, _)| !task.is_finished());
             let running: Vec<&str> = self.users.iter().map(|(_, user)| &user[..]).collect();
             let next = next_job(jobs.iter().map(|job| &job.user[..]), &running);
             let waiting = jobs.remove(next);
+
             let lease = self.lease().await?;
             match self.store.claim(&waiting, lease).await {
                 Ok(Some(job)) => self.start_job(job),
@@ -199,6 +201,7 @@ async fn run(
                 JobResponse::read(error.into_response()).await
             }
         };
+
         let mut backoff = BACKOFF;
         // Without the response, the job would run again.
         while let Err(error) = store.finish(&job, &response).await {
@@ -207,6 +210,7 @@ async fn run(
             sleep(pause).await;
         }
     };
+
     tokio::select! {
         () = work => {}
         error = session.lost() => {
@@ -223,6 +227,7 @@ async fn run(
             );
         }
     }
+
     // Without the claim, another gateway can run an unfinished job at once.
     close(&session).await;
 }

@@ -76,6 +76,7 @@ impl From<JobResponse> for ResponseBody {
             true => serde_json::from_slice(&response.body).ok(),
             false => None,
         };
+
         let text = || Value::String(String::from_utf8_lossy(&response.body).into_owned());
         Self {
             status: response.head.status,

@@ -129,6 +129,7 @@ impl JobStore {
         let record = request.encode()?;
         let user = &request.head.user;
         self.check_limits(user).await?;
+
         let lease = self.lease().await?;
         let mut success = vec![
             put(self.request_key(name), record, lease),
@@ -138,6 +139,7 @@ impl JobStore {
             let key = self.user_key(user, UNFINISHED, name);
             success.push(put(key, Bytes::new(), lease));
         }
+
         let txn = TxnRequest {
             compare: Vec::new(),
             success,
@@ -158,6 +160,7 @@ impl JobStore {
             (UNFINISHED_MAX, &TOO_MANY_JOBS),
             (DONE_MAX, &TOO_MANY_JOBS),
         ];
+
         // Without authentication, there are no keys of users.
         let prefixes = [
             self.user_key(user, UNFINISHED, ""),
@@ -165,6 +168,7 @@ impl JobStore {
             self.request_key(""),
             self.response_key(""),
         ];
+
         let counted = self.read(prefixes.map(|prefix| RangeRequest {
             count_only: true,
             ..request::get_prefix(prefix)
@@ -184,6 +188,7 @@ impl JobStore {
             self.claim_key(name),
             self.queue_key(name),
         ];
+
         let found = self.read(keys.map(request::get)).await?;
         let mut values = found
             .iter()
@@ -193,6 +198,7 @@ impl JobStore {
             let response = JobResponse::decode(&response).ok_or_else(invalid)?;
             return Ok(Some(JobState::Done(response)));
         }
+
         let is_claimed = values.next().flatten().is_some();
         let is_queued = values.next().flatten().is_some();
         Ok(match (is_queued, is_claimed) {
@@ -231,6 +237,7 @@ impl JobStore {
             sort_target: SortTarget::Create.into(),
             ..request::get_prefix(prefix.clone())
         };
+
         let response = self.kv.range(queue).await?;
         let jobs = response.kvs.iter().filter_map(|kv| {
             let kv = kv.view();
@@ -241,6 +248,7 @@ impl JobStore {
                 revision: kv.create_revision,
             })
         });
+
         let (claims, mut jobs): (Vec<_>, Vec<_>) = jobs.partition(|job| job.name.ends_with(CLAIM));
         let claimed = claims
             .iter()
@@ -269,10 +277,12 @@ impl JobStore {
             success: vec![put.op(), request::get(self.request_key(&job.name)).op()],
             failure: Vec::new(),
         };
+
         let response = self.kv.txn(txn).await?;
         if !response.succeeded {
             return Ok(None);
         }
+
         let found = response.responses.get(1).map(request::range_response);
         let found = found.unwrap_or_default();
         let record = found.kvs.first();
@@ -295,6 +305,7 @@ impl JobStore {
             request::delete(self.queue_key(&job.name)).op(),
             request::delete(self.request_key(&job.name)).op(),
         ];
+
         let user = job.user();
         if !user.is_empty() {
             let (unfinished, done) = (
@@ -304,12 +315,14 @@ impl JobStore {
             success.push(request::delete(unfinished).op());
             success.push(put(done, Bytes::new(), lease));
         }
+
         let txn = TxnRequest {
             compare: vec![request::created_at(claim, job.revision)],
             success,
             failure: Vec::new(),
         };
         let stored = self.kv.txn(txn).await.map_err(store_error)?;
+
         // A lease without keys would stay in the store until it expires.
         let unused = match stored.succeeded {
             true => job.lease,

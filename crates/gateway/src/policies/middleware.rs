@@ -75,6 +75,7 @@ impl Policies {
         };
         let shared_limits = SharedLimits::default();
         start_exchange(app, shared_limits.clone());
+
         let shedder = Arc::new(LoadShedder::new());
         let cpu_follower = spawn(shedder.clone().follow_cpu());
         Self(Arc::new(Inner {
@@ -97,6 +98,7 @@ impl Policies {
             return;
         }
         self.0.shedder.set(settings.load_shedding);
+
         let policies = settings.paths.iter().map(|path| {
             let name = path.name();
             let previous = current.policies.iter().find(|known| known.name() == name);
@@ -106,6 +108,7 @@ impl Policies {
         });
         let policies: Vec<_> = policies.collect();
         self.0.table.store(Arc::new(table(settings, &policies)));
+
         let shared = policies.iter().flat_map(|policy| policy.limits().shared());
         let shared = shared.cloned().collect();
         self.0.shared_limits.store(Arc::new(shared));
@@ -194,6 +197,7 @@ impl Policies {
             Ok(quota) => (policy.admit(&self.0.shedder).await, quota),
             Err(RateLimited { error, quota }) => (Err(error), Some(quota)),
         };
+
         let mut response = match result {
             Ok(admission) => {
                 let handler = pin!(handler(mem::take(request)));

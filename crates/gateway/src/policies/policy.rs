@@ -68,6 +68,7 @@ impl Policy {
                 .cloned()
                 .unwrap_or_else(|| Arc::new(RateLimit::new(&name, limit.clone(), metrics)))
         });
+
         let known_pool = previous.and_then(|previous| previous.pool.clone());
         let pool = settings.pool.map(|size| match known_pool {
             Some(pool) => {
@@ -76,6 +77,7 @@ impl Policy {
             }
             None => Arc::new(Pool::new(&name, size, metrics)),
         });
+
         Self {
             limits: RateLimits::new(limits.collect(), redis),
             pool,
@@ -226,6 +228,7 @@ mod tests {
         // The request is dropped while the task runs.
         assert!(request.now_or_never().is_none());
         assert!(policy.wait_for_admission(&shedder).await.is_err());
+
         finish.send(()).unwrap();
         tasks.close();
         tasks.wait().await;

@@ -39,6 +39,7 @@ fn rules() -> Vec<(&'static str, Access)> {
         ("/v1/config/{*rest}", Access::scope("admin")),
         (super::prometheus::PATH, Access::scope("metrics")),
     ];
+
     rules.extend(public_paths().map(|path| (path, Access::Public)));
     rules.push(("/nacos/{*rest}", Access::scope("admin")));
     rules
@@ -71,15 +72,18 @@ pub fn explain_access(
     } else if built_in_method.is_some() {
         request.extensions_mut().insert(BuiltInRoute);
     }
+
     let (mut required, own) = (
         Requirement::with_reasons(),
         with_defaults(AccessRules::new()),
     );
     required.add_request(&request, Some(settings), &own, &common_access())?;
+
     let method = route.and_then(RouteSettings::grpc_method);
     if let Some(method) = method.or(built_in_method) {
         required.add_grpc_method(&format!("/{method}"), &request, Some(settings));
     }
+
     // The handlers make these checks.
     let path = request.uri().path();
     if built_in_method.is_some() && path.starts_with("/admin/") {
@@ -100,6 +104,7 @@ pub fn annotated_operations(module: &dyn Module) -> Vec<Operation> {
     if module.grpc_services().is_empty() {
         return Vec::new();
     }
+
     let routes = annotated_routes(module.descriptors(), module.grpc_services());
     let mut operations: BTreeMap<String, Vec<(Method, String)>> = BTreeMap::new();
     for (method, template, grpc_method) in routes.unwrap_or_default() {
@@ -111,6 +116,7 @@ pub fn annotated_operations(module: &dyn Module) -> Vec<Operation> {
         let routes = operations.entry(grpc_method).or_default();
         routes.extend(methods.map(|method| (method, without_fields(&template))));
     }
+
     let operations = operations.into_iter();
     let operations = operations.map(|(name, routes)| Operation::new(&name, routes));
     operations.collect()

@@ -52,6 +52,7 @@ fn target_group(instance: &Instance) -> Option<TargetGroup> {
         Scheme::Https | Scheme::Grpcs => "https",
         _ => "http",
     };
+
     let zone = instance.zone.as_deref().unwrap_or_default();
     let fields = [
         ("job", instance.service.as_str()),
@@ -62,6 +63,7 @@ fn target_group(instance: &Instance) -> Option<TargetGroup> {
         ("__meta_catena_zone", zone),
     ];
     let fields = fields.map(|(name, value)| (name.to_owned(), value.to_owned()));
+
     // Prometheus refuses the whole list if one name has another character.
     let labels = instance.metadata.iter().map(|(name, value)| {
         let name = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");

@@ -105,6 +105,7 @@ pub(super) async fn update(
         email: body.text(&fields::EMAIL),
         age: body.integer(&fields::age(0)),
     };
+
     body.finish()?;
     let user = client
         .users
@@ -129,6 +130,7 @@ pub(super) async fn patch(
         email: body.changed_text(&fields::EMAIL),
         age: body.integer(&fields::age(0)),
     };
+
     body.finish()?;
     let user = client
         .users

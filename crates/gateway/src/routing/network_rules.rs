@@ -53,14 +53,17 @@ impl NetworkRules {
         if self.0.is_empty() {
             return Ok(());
         }
+
         // The spellings depend on the rules.
         request.extensions_mut().insert(route.rules());
+
         let client = request.extensions().get().map(|Peer(address)| address.ip());
         let host = host(request).unwrap_or_default();
         let rank = |route: &Arc<RouteSettings>| route.conditions.rank(&host, request.headers());
         let is_reply = matches!(route.target, Target::Reply(_));
         let mut spellings = Spelling::others(request, self.0.has_capitals())?;
         spellings.push(Spelling::of(request));
+
         let mut others = spellings
             .iter()
             .flat_map(|spelling| self.0.find_ranked(spelling, rank));

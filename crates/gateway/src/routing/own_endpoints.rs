@@ -64,6 +64,7 @@ impl RouteSettings {
                 false
             }
         };
+
         RESERVED_PATHS.contains(&path)
             || (is_broad(&self.path)
                 && ENDPOINTS

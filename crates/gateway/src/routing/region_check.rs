@@ -34,6 +34,7 @@ impl RegionCheck {
                 true => self.missing_service().await,
                 false => self.verify().await,
             };
+
             if let Some(text) = &problem
                 && (problem != last || stored_at.elapsed() > PROBLEM_TTL / 2)
             {
@@ -75,6 +76,7 @@ impl RegionCheck {
             ),
             Err(_) => return None,
         }
+
         self.routing.single_writer.set_verified();
         None
     }

@@ -136,12 +136,14 @@ impl Routing {
                 folder.report_mistakes(&options.folders);
             }
         }
+
         let shared = Arc::new(Shared {
             options,
             transcoder: self.transcoder.clone(),
             compression: self.compression.clone(),
             closing: self.app.closing(),
         });
+
         let previous = self.routes.load();
         let mut upstreams = HashMap::new();
         let mut upstream = |address: Address| -> Arc<UpstreamClient> {
@@ -152,6 +154,7 @@ impl Routing {
                 .or_insert_with(|| known.unwrap_or_else(create))
                 .clone()
         };
+
         let routes = settings
             .routes
             .iter()
@@ -194,6 +197,7 @@ impl Routing {
         if RESERVED_PATHS.contains(&request.uri().path()) {
             return Ok(None);
         }
+
         let routes = self.routes.load();
         let found = routes
             .table
@@ -209,6 +213,7 @@ impl Routing {
                 Protocol::Grpc => Err(Error::of(&reasons::UNIMPLEMENTED)),
             };
         };
+
         let route = route.clone();
         if let Some(context) = RequestContext::current() {
             context.set_route(route.label());
@@ -216,14 +221,17 @@ impl Routing {
                 request.set_route(route.settings.clone());
             }
         }
+
         if sender == Sender::Client {
             routes.networks.check(&route.settings, request)?;
         }
         route.keep_encoding_if_needed(request);
+
         let rules = route.settings.rules();
         if !rules.is_forwarded {
             content::postpone(request);
         }
+
         request
             .extensions_mut()
             .insert(match route.is_single_writer() {
@@ -258,6 +266,7 @@ impl Routing {
             return None;
         }
         RequestContext::at_gateway(|request| request.set_route(first.clone()));
+
         let methods = routes
             .iter()
             .flat_map(|route| route.conditions.methods.clone());
@@ -279,12 +288,14 @@ impl Routing {
         if let (AnnotatedMatch::Route(route), Some(context)) = (&found, RequestContext::current()) {
             context.set_route(route.label.clone());
         }
+
         let is_stream = matches!(&found, AnnotatedMatch::Route(route)
             if route.method.is_server_streaming() || route.method.is_client_streaming());
         let found = FoundRoute::Annotated(found, self.transcoder.clone());
         request.extensions_mut().insert(found);
         request.extensions_mut().insert(BuiltInRoute);
         content::postpone(request);
+
         Some(RouteRules {
             timeout: timeout.filter(|_| !is_stream),
             body_bytes_max: None,
@@ -303,6 +314,7 @@ pub(crate) fn respond(
         let response = router.clone().oneshot(request);
         return Box::pin(response.map(|Ok(response)| response));
     };
+
     let protocol = Protocol::of(&request);
     let error_response = move |error| protocol.error_response(error);
     match found {

@@ -59,6 +59,7 @@ impl RouteSettings {
         let methods: Vec<_> = conditions.methods.iter().map(Method::as_str).collect();
         let headers = conditions.headers.iter();
         let headers = headers.map(|(name, _)| format!("header {name}"));
+
         let cookies = conditions.cookies.keys();
         let cookies = cookies.map(|name| format!("cookie {name}"));
         let networks = self
@@ -76,6 +77,7 @@ impl RouteSettings {
                 .join(", "),
             ..RouteRow::default()
         };
+
         let mut targets: Vec<(String, String)> = match &self.target {
             Target::Services(services) => services.iter().map(describe).collect(),
             Target::Url(servers) => {
@@ -102,13 +104,16 @@ impl RouteSettings {
                 )]
             }
         };
+
         if self.is_single_writer {
             for (target, _) in &mut targets {
                 target.push_str(" (single writer)");
             }
         }
+
         let mirror = self.mirror.iter();
         targets.extend(mirror.map(|mirror| (mirror.to_string(), "copy".to_owned())));
+
         let row = |(target, weight)| RouteRow {
             target,
             weight,

@@ -124,6 +124,7 @@ impl SingleWriter {
         let headers = request.headers_mut();
         // A WebSocket would outlive the time limit.
         headers.remove(header::UPGRADE);
+
         let is_forwarded = headers.remove(FORWARDED).is_some();
         let timeout = route.settings.timeout.unwrap_or(TIMEOUT_MAX);
         match &*self.holder.load_full() {
@@ -204,6 +205,7 @@ impl Follower {
             tracing::warn!(pause = ?WRITER_TTL, "the global store has lost data: routes with a single writer pause");
             self.quiet_until = Instant::now() + WRITER_TTL;
         }
+
         let Some(found) = found
             .kvs
             .first()
@@ -212,6 +214,7 @@ impl Follower {
         else {
             return Ok(Holder::Nobody);
         };
+
         let writer: Writer = serde_json::from_slice(&found.value)?;
         let (id, asked) = (found.lease, Instant::now());
         let lease = self
@@ -225,11 +228,13 @@ impl Follower {
             });
         }
         self.others_until = self.others_until.max(until);
+
         let (url, _path) = BaseUrl::split(&writer.gateway).ok_or("its gateway is not a URL")?;
         let gateways = Servers {
             urls: vec![url],
             roots: self.roots.clone(),
         };
+
         let client = match last {
             Holder::Remote(known, client) if *known == gateways => client.clone(),
             _ => Arc::new(UpstreamClient::new(

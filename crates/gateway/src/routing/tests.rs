@@ -25,6 +25,7 @@ fn routes_with_more_conditions_come_first() {
         {"path": "/items/{id}", "service": "beta", "headers": {"x-canary": "1"}, "cookies": {"beta": "yes"}},
         {"path": "/items/{id}", "service": "writes", "methods": ["post", "PUT"]},
     ]));
+
     let get = || Request::get("/items/7");
     for (request, expected) in [
         (get(), "all"),
@@ -50,6 +51,7 @@ fn other_requests_are_left_to_the_next_path() {
         {"path": "/shop/orders", "service": "orders", "headers": {"x-canary": "1"}},
         {"path": "/shop/{page}", "service": "pages", "methods": ["GET"]},
     ]));
+
     let canary = Request::post("/shop/orders").header("x-canary", "1");
     for (request, expected) in [
         (canary, Some("orders")),
@@ -70,6 +72,7 @@ fn routes_for_a_host_come_first() {
         {"path": "/{*rest}", "service": "domain", "host": "*.example.com"},
         {"path": "/{*rest}", "service": "shop", "host": "Shop.example.com"},
     ]));
+
     for (host, expected) in [
         ("shop.example.com:8080", Some("shop")),
         ("SHOP.EXAMPLE.COM", Some("shop")),
@@ -216,6 +219,7 @@ async fn errors_name_the_routes_and_no_values() {
         let read = config.get::<RoutingSettings>("gateway.routes");
         read.unwrap_err().to_string()
     };
+
     for (route, expected) in [
         (
             json!({"path": "hunter2", "service": "shop"}),

@@ -40,6 +40,7 @@ async fn each_path_needs_its_scope() {
             if status >= 400 {
                 assert_eq!(response.reason(), reason, "{path}");
             }
+
             let challenge = response.headers.get("www-authenticate");
             let challenge = challenge.map(|value| value.to_str().unwrap());
             let expected = match reason {
@@ -84,6 +85,7 @@ async fn grpc_needs_a_token_too() {
 async fn grpc_methods_cannot_be_called_with_a_preflight_request() {
     let gateway = TestGateway::with_authentication().await;
     let mut client = Client::connect(Version::Http2, gateway.user_address).await;
+
     // A gRPC frame with the user id "7".
     let message = "\0\0\0\0\x03\n\x017";
     for (kind, status, code) in [
@@ -125,11 +127,13 @@ async fn public_pages_of_the_gateway_are_not_public_in_other_services() {
         assert_eq!(client.call("GET", path, None).await.status, 200, "{path}");
     }
     gateway.set_routes(serde_json::json!([{"path": "/{*rest}", "service": "nobody"}]));
+
     // `/healthz/` leads to the service, since only `/healthz` is the gateway's own path.
     for path in paths.iter().chain(&["/auth/users", "/", "/healthz/"]) {
         let response = client.call("GET", path, None).await;
         assert_eq!(response.reason(), "TOKEN_MISSING", "{path}");
     }
+
     // The service can have rules of its own for pages of other sites.
     let headers = [
         ("origin", "https://shop.example.com"),

@@ -139,15 +139,18 @@ async fn the_rule_for_a_grpc_method_protects_its_rest_paths() {
         {"path": "/open", "service": "other", "grpc": "example.Other/Watch"},
         {"path": "/v1/other", "service": "other", "grpc": "annotated"},
     ]);
+
     let sets = json!({"other": BASE64_STANDARD.encode(descriptors(ROUTES))});
     gateway.features.apply(&LiveFeatureSettings {
         routes: serde_json::from_value(routes).unwrap(),
         descriptor_sets: serde_json::from_value(sets).unwrap(),
         ..LiveFeatureSettings::default()
     });
+
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let anonymous = client.call("GET", "/open", None).await;
     assert_eq!(anonymous.reason(), "TOKEN_MISSING");
+
     let (user, admin) = (
         gateway.log_in("ann", &[]).await,
         gateway.log_in("bob", &["admin"]).await,
@@ -206,18 +209,21 @@ async fn description_comes_from_the_descriptors() {
         .features
         .serve_annotated("people", &descriptors(ROUTES), &all)
         .unwrap();
+
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let document = client.call("GET", "/openapi.json", None).await;
     for reference in document.body.split(r##""$ref":"#"##).skip(1) {
         let (pointer, _) = reference.split_once('"').unwrap();
         assert!(document.json().pointer(pointer).is_some(), "{pointer}");
     }
+
     let document = document.json();
     let operation = |method: &str, path: &str| &document["paths"][path][method];
     let parameters = |method: &str, path: &str| {
         let parameters = operation(method, path)["parameters"].as_array().unwrap();
         Value::from_iter(parameters.iter().map(|one| one["name"].clone()))
     };
+
     let path = "/v1/people/{user_id}";
     let query = json!(["user_id", "filter.text", "filter.not.text", "limits"]);
     assert_eq!(parameters("get", path), query);
@@ -226,15 +232,18 @@ async fn description_comes_from_the_descriptors() {
         json!(["user_id", "userId", "limits"])
     );
     assert_eq!(parameters("delete", "/v1/teams/{segment1}")[0], "segment1");
+
     let get = operation("get", path);
     assert_eq!(get["summary"], "Reads a user.");
     assert_eq!(get["description"], "Fails for other numbers.");
     assert_eq!(get["parameters"][0]["description"], "The number of a user.");
     assert_eq!(get["security"], json!([{"token": []}]));
     assert_ne!(get["operationId"], operation("put", path)["operationId"]);
+
     let user = json!({"$ref": "#/components/schemas/example.UserResponse"});
     let body = &get["responses"]["200"]["content"]["application/json"];
     assert_eq!(body["schema"]["properties"]["data"], user);
+
     let expected = json!({"type": "object", "description": "A user.", "properties": {
         "name": {"type": "string"},
         "age": {"type": "integer", "format": "int32"},
@@ -246,6 +255,7 @@ async fn description_comes_from_the_descriptors() {
         document["components"]["schemas"]["example.UserResponse"],
         expected
     );
+
     let stream = &operation("get", "/v1/other")["responses"]["200"];
     assert!(stream["content"]["text/event-stream"].is_object());
     assert!(operation("get", "/v1/talk")["responses"]["101"].is_object());

@@ -72,6 +72,7 @@ impl Description {
     fn check(&self, operation: &Value, response: &Response) {
         let described = self.response(operation, response.status);
         assert!(described.is_object(), "not described: {response:?}");
+
         let schema = &described["content"]["application/json"]["schema"];
         if schema["$ref"].is_string() {
             let reason = response.reason();
@@ -132,6 +133,7 @@ async fn every_described_route_is_served() {
             if is_stream(operation) {
                 continue;
             }
+
             let response = client.call(&method, &path, body).await;
             let reason = match response.headers.get("content-type") {
                 Some(kind) if kind == "application/json" => response.reason(),
@@ -167,6 +169,7 @@ async fn successful_responses_have_the_described_form() {
     let user = json!({"name": "a", "email": "a@b.c", "age": 30});
     let document = json!({"content": "a = 1", "author": "ops"});
     let gray = json!({"rule": "some", "match": {"ids": ["one"]}, "content": "a = 2"});
+
     let none = Value::Null;
     let app = "/v1/config/default/shop";
     for (method, path, body) in [
@@ -221,6 +224,7 @@ async fn all_errors_are_described() {
     let gateway = TestGateway::start().await;
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let description = Description::read(&mut client).await;
+
     let mut count = 0;
     for (method, path, _, _, status, reason) in ROWS {
         // Requests without a reason in the table get gRPC errors.

@@ -24,6 +24,7 @@ async fn compressed_bodies_are_accepted_up_to_the_limit() {
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
         let user = json!({"name": "a", "email": format!("{version:?}@example.com")});
+
         // A thousand bytes that become more than 1 MiB.
         let bomb = gzip(&vec![b' '; (1 << 20) + 1]);
         for (body, status, reason) in [

@@ -34,6 +34,7 @@ async fn servers_of_a_url_share_the_requests_and_a_dead_one_is_skipped() {
     let dead = format!("http://127.0.0.1:{}", free_port());
     let urls = [dead, servers[0].url(), servers[1].url()].map(|url| format!("{url}/v1"));
     gateway.set_routes(json!([{"path": "/{*rest}", "url": urls}]));
+
     for server in &servers {
         let request = wait_until("the server gets a request", STEP_TIMEOUT, async || {
             let request = Message::new("POST /a?b", &[]);
@@ -60,6 +61,7 @@ async fn a_route_trusts_only_its_own_certificates() {
     };
     fs::write(&files.certificate, own.cert.pem()).unwrap();
     fs::write(&files.key, own.signing_key.serialize_pem()).unwrap();
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (router, tls) = (
         Router::new().fallback(async || "fine"),
@@ -72,9 +74,11 @@ async fn a_route_trusts_only_its_own_certificates() {
         {"path": "/other", "url": url, "trust": other.cert.pem()},
         {"path": "/system", "url": url},
     ]));
+
     for (path, status) in [("/own", "200"), ("/other", "503"), ("/system", "503")] {
         assert_eq!(get(&gateway, path, &[]).await.line, status, "{path}");
     }
+
     let plain = json!({"path": "/", "url": "http://shop", "trust": own.cert.pem()});
     let error = serde_json::from_value::<LiveFeatureSettings>(json!({"routes": [plain]}));
     assert!(error.unwrap_err().to_string().contains("https://"));
@@ -90,8 +94,10 @@ async fn redirects_stay_below_the_path_of_the_route() {
         {"path": "/shop/{*rest}", "url": url, "rewrite": "/{*rest}"},
     ]));
     get(&gateway, "/app/home", &[("x-forwarded-prefix", "/outer/")]).await;
+
     let request = service.take_requests().remove(0);
     assert_eq!(request.headers["x-forwarded-prefix"], "/outer/app");
+
     for (path, location, expected) in [
         ("/app/home", "/app/login", "/app/login"),
         ("/shop/cart", "/v1/login?a", "/shop/login?a"),
@@ -112,19 +118,23 @@ async fn trailers_after_a_body_of_known_length_reach_the_service_and_its_mirror(
     let _registered = gateway
         .register(Scheme::Http, mirror.address, ("next", ""))
         .await;
+
     gateway.set_routes(json!([
         {"path": "/files", "url": service.url(), "mirror": "next"},
         {"path": "/next", "service": "next"},
     ]));
     gateway.wait_for("/next").await;
     mirror.take_requests();
+
     let announced = ("trailer", "x-sum, x-user-id, x-real-ip");
     let mut request = Message::new("PUT /files", &[("content-length", "5"), announced]);
     request.body = "hello".into();
+
     let trailers = [("x-sum", "7"), ("x-user-id", "1"), ("x-real-ip", "::1")];
     request.trailers = Message::new("", &trailers).headers;
     let response = request.send(Version::Http2, gateway.address()).await;
     assert_eq!(response.line, "200");
+
     for receiver in [service, mirror] {
         let take = async || receiver.take_requests().pop();
         let received = wait_until("the request arrives", STEP_TIMEOUT, take).await;
@@ -153,6 +163,7 @@ async fn own_pages_can_open_websockets_however_the_service_checks_the_origin() {
     let _service = gateway.service(("socket", ""), router).await;
     gateway.set_routes(json!([{"path": "/socket", "service": "socket"}]));
     gateway.wait_for("/socket").await;
+
     for (check, proxied_host, status) in [
         ("required", "localhost", "101"),
         ("same-as-host", "localhost", "101"),

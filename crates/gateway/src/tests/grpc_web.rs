@@ -109,6 +109,7 @@ async fn messages_of_a_stream_arrive_one_by_one() {
         reporter
             .set_service_status(service, ServingStatus::Serving)
             .await;
+
         let mut client = Client::connect(version, gateway.address()).await;
         let path = "/grpc.health.v1.Health/Watch";
         let request = [&b"\0\0\0\0\x03\x0a\x01"[..], service.as_bytes()].concat();
@@ -116,11 +117,13 @@ async fn messages_of_a_stream_arrive_one_by_one() {
         let mut body = response.into_body();
         let first = body.frame().await.unwrap().unwrap();
         assert_eq!(first.into_data().unwrap(), SERVING);
+
         reporter
             .set_service_status(service, ServingStatus::NotServing)
             .await;
         let second = body.frame().await.unwrap().unwrap();
         assert_eq!(second.into_data().unwrap(), NOT_SERVING);
+
         // The health service then ends the stream.
         reporter.clear_service_status(service).await;
         assert_ok(&body.collect().await.unwrap().to_bytes());

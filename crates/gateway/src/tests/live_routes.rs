@@ -71,6 +71,7 @@ fn echo() -> Router {
             (name.as_str().to_owned(), Value::from(value))
         });
         let headers: serde_json::Map<_, _> = headers.collect();
+
         let body = body.collect().await.unwrap().to_bytes();
         Json(json!({
             "method": head.method.as_str(),
@@ -96,9 +97,11 @@ async fn weights_change_without_a_failed_request() {
             {"path": "/new", "service": "new"},
         ]));
     };
+
     set_weights(1, 0);
     gateway.wait_for("/old").await;
     gateway.wait_for("/new").await;
+
     let stopped = Arc::new(AtomicBool::new(false));
     let mut callers = JoinSet::new();
     for version in VERSIONS {
@@ -111,6 +114,7 @@ async fn weights_change_without_a_failed_request() {
             }
         });
     }
+
     let mut client = gateway.client().await;
     let mut count_new = async |requests: usize| {
         let mut count = 0;
@@ -122,13 +126,16 @@ async fn weights_change_without_a_failed_request() {
         count
     };
     assert_eq!(count_new(FEW_REQUESTS).await, 0);
+
     set_weights(8, 2);
     let count = count_new(REQUESTS).await;
     // Six standard deviations on each side of 60.
     assert!((18..=102).contains(&count), "{count}");
+
     // A change applies to the next request.
     set_weights(0, 1);
     assert_eq!(count_new(FEW_REQUESTS).await, FEW_REQUESTS);
+
     stopped.store(true, Ordering::Relaxed);
     while let Some(ended) = callers.join_next().await {
         ended.unwrap();
@@ -141,6 +148,7 @@ async fn canary_gets_the_requests_with_its_header() {
     let _stable = gateway
         .service(("shop", "stable"), answering("stable"))
         .await;
+
     let _canary = gateway
         .service(("shop", "canary"), answering("canary"))
         .await;
@@ -152,6 +160,7 @@ async fn canary_gets_the_requests_with_its_header() {
     ]));
     gateway.wait_for("/items").await;
     gateway.wait_for("/canary").await;
+
     let mut client = gateway.client().await;
     for (path, headers, expected) in [
         ("/items", &[("x-canary", "1")][..], "canary"),
@@ -161,6 +170,7 @@ async fn canary_gets_the_requests_with_its_header() {
         let response = client.call_with("GET", path, headers, "").await;
         assert_eq!(response.body, expected, "{path} {headers:?}");
     }
+
     // The gateway serves its own readiness whatever the routes are.
     let ready = client.call("GET", "/readyz", None).await;
     assert!(ready.body.contains("checks"), "{ready:?}");
@@ -174,6 +184,7 @@ async fn service_gets_the_request_with_changed_path_and_headers() {
         {"path": "/items/{id}/{*rest}", "service": "echo", "rewrite": "/v2/{*rest}/{id}"},
     ]));
     gateway.wait_for("/items/7/a").await;
+
     let id = "0af7651916cd43dd8448eb211c80319c";
     let parent = format!("00-{id}-b7ad6b7169203331-01");
     let headers = [
@@ -183,6 +194,7 @@ async fn service_gets_the_request_with_changed_path_and_headers() {
         ("x-user-id", "admin"),
         ("x-other", "1"),
     ];
+
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
         let path = "/items/a%20b/x/y?q=1";
@@ -191,20 +203,25 @@ async fn service_gets_the_request_with_changed_path_and_headers() {
         assert_eq!(got["method"], "POST");
         assert_eq!(got["target"], "/v2/x/y/a%20b?q=1");
         assert_eq!(got["body"], "hello");
+
         let header = |name: &str| got["headers"][name].as_str().unwrap_or_default();
         assert_eq!(header("x-other"), "1");
         assert_eq!(header("x-user-id"), "");
         assert_eq!(header("x-forwarded-for"), "127.0.0.1");
         assert_eq!(header("x-forwarded-proto"), "http");
         assert_eq!(header("x-forwarded-host"), "localhost");
+
         let trace = header("traceparent");
         assert!(trace.contains(id) && trace != parent, "{trace}");
+
         let remaining: u64 = header("x-request-timeout-ms").parse().unwrap();
         assert!(remaining < 60_000, "{remaining}");
     }
+
     // Requests without a configured route go to the gateway itself.
     let mut client = gateway.client().await;
     assert_eq!(client.call("GET", "/ping", None).await.status, 200);
+
     let missing = client.call("GET", "/items", None).await;
     assert_eq!(missing.reason(), "ROUTE_NOT_FOUND");
 }
@@ -226,6 +243,7 @@ async fn redirects_to_the_address_of_a_service_lead_to_the_gateway() {
     let _docs = gateway.service(("docs", ""), router.clone()).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
+
     tokio::spawn(async { axum::serve(listener, router).await });
     gateway.set_routes(json!([
         {"path": "/{*rest}", "service": "docs"},
@@ -233,6 +251,7 @@ async fn redirects_to_the_address_of_a_service_lead_to_the_gateway() {
         {"path": "/old/{*rest}", "url": url, "rewrite": "/v2/{*rest}"},
     ]));
     gateway.wait_for("/docs").await;
+
     let mut client = gateway.client().await;
     for (path, expected) in [
         ("/docs", "/docs/?a=b"),
@@ -261,17 +280,20 @@ async fn mirror_gets_a_copy_and_does_not_delay_the_request() {
         // It never responds.
         std::future::pending::<()>().await;
     });
+
     let _next = gateway.service(("next", ""), mirror).await;
     gateway.set_routes(json!([
         {"path": "/shop/{*rest}", "service": "shop", "mirror": "next"},
     ]));
     gateway.wait_for("/shop").await;
+
     let mut client = gateway.client().await;
     loop {
         let response = client
             .call("POST", "/shop/orders", Some("{\"item\":7}"))
             .await;
         assert_eq!((response.status, response.body.as_str()), (200, "shop"));
+
         // The first requests may come before the gateway has discovered the mirror.
         let Ok((path, body)) = copies.try_recv() else {
             tokio::task::yield_now().await;
@@ -300,9 +322,11 @@ async fn event_streams_have_no_default_time_limit() {
             Sse::new(first.chain(second))
         }),
     );
+
     let _events = gateway.service(("events", ""), events).await;
     gateway.set_routes(json!([{"path": "/{*rest}", "service": "events"}]));
     gateway.wait_for("/other").await;
+
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
         let request = client.request("GET", "/events", &[], "");
@@ -333,16 +357,20 @@ async fn websockets_are_passed_on() {
     let _socket = gateway.service(("socket", ""), service).await;
     gateway.set_routes(json!([{"path": "/{*rest}", "service": "socket"}]));
     gateway.wait_for("/other").await;
+
     let mut stream = TcpStream::connect(gateway.address()).await.unwrap();
     let handshake = "GET /socket HTTP/1.1\r\nhost: localhost\r\norigin: http://localhost\r\nconnection: Upgrade\r\nupgrade: websocket\r\n\
         sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
     stream.write_all(handshake.as_bytes()).await.unwrap();
+
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.unwrap());
     }
+
     let head = String::from_utf8(head).unwrap();
     assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
+
     for text in ["hi", "yo"] {
         // A text of two bytes: clients mask theirs, here with zeros.
         let sent = [&[0x81, 0x82, 0, 0, 0, 0][..], text.as_bytes()].concat();
@@ -374,10 +402,12 @@ async fn grpc_calls_and_streams_are_passed_on() {
     let upstream = TestGateway::start().await;
     let address = upstream.user_address;
     let _user = gateway.register(Scheme::Grpc, address, ("user", "")).await;
+
     gateway.set_routes(json!([
         {"path": "/example.UserService/{method}", "service": "user"},
         {"path": "/grpc.health.v1.Health/{*method}", "service": "user"},
     ]));
+
     let channel = channel(gateway.address());
     let mut users = UserServiceClient::new(channel.clone());
     let status = framework::wait_until("the service is discovered", STEP_TIMEOUT, async || {
@@ -389,14 +419,17 @@ async fn grpc_calls_and_streams_are_passed_on() {
     })
     .await
     .unwrap();
+
     // The details are in the trailers.
     let error = Error::from(status);
     assert_eq!((error.code(), error.reason()), (404, "USER_NOT_FOUND"));
+
     let mut health = HealthClient::new(channel.clone());
     let watch = health.watch(HealthCheckRequest::default()).await;
     let mut statuses = watch.unwrap().into_inner();
     let first = statuses.message().await.unwrap().unwrap();
     assert_eq!(first.status(), ServingStatus::Serving);
+
     gateway.set_routes(json!([]));
     let status = users.get_user(UserRequest::default()).await.unwrap_err();
     assert_eq!(status.code(), Code::Unimplemented);
@@ -415,15 +448,18 @@ async fn grpc_stream_of_a_service_that_dies_ends_as_unavailable() {
         tokio::io::copy_bidirectional(&mut from, &mut to).await
     });
     gateway.set_routes(json!([{"path": "/grpc.health.v1.Health/Watch", "url": url}]));
+
     let mut health = HealthClient::new(channel(gateway.address()));
     let watch = health.watch(HealthCheckRequest::default()).await;
     let mut statuses = watch.unwrap().into_inner();
     statuses.message().await.unwrap().unwrap();
     connection.abort();
+
     let status = statuses.message().await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     assert!(!status.message().contains("127.0.0.1"), "{status}");
     assert_eq!(Error::from(status).reason(), "UPSTREAM_UNAVAILABLE");
+
     let mut client = gateway.client().await;
     let metrics = client.call("GET", "/metrics", None).await.body;
     assert!(
@@ -497,6 +533,7 @@ async fn a_response_that_the_service_does_not_complete_counts_as_failed() {
     let gateway = TestGateway::start().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
+
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = [0; 4096];
@@ -506,9 +543,11 @@ async fn a_response_that_the_service_does_not_complete_counts_as_failed() {
         }
     });
     gateway.set_routes(json!([{"path": "/file", "url": url}]));
+
     let mut client = gateway.client().await;
     let request = client.request("GET", "/file", &[], "");
     assert!(client.try_send(request).await.is_err());
+
     let mut client = gateway.client().await;
     let metrics = client.call("GET", "/metrics", None).await.body;
     let failed = r#"route="/file",status="500"} 1"#;

@@ -34,6 +34,7 @@ fn broad_paths(path: &str) -> Vec<String> {
             .collect(),
         path.replacen(segments[0], "{first}", 1),
     ];
+
     if ["v1", ".well-known"].contains(&segments[0]) {
         paths.push(format!("/{}/{{*rest}}", segments[0]));
         paths.push(path.replacen(segments[1], "{second}", 1));
@@ -75,6 +76,7 @@ async fn only_a_rule_that_names_an_endpoint_opens_it() {
                 continue;
             }
             protected += 1;
+
             for path in broad_paths(route.path) {
                 for rule in [
                     json!({"path": path, "public": true}),
@@ -90,6 +92,7 @@ async fn only_a_rule_that_names_an_endpoint_opens_it() {
                     );
                 }
             }
+
             gateway.set_access(
                 json!([{"path": route.path, "hosts": "localhost", "scopes": ["staff"]}]),
             );
@@ -117,6 +120,7 @@ async fn a_broad_rule_adds_its_scopes_but_leaves_logins_and_health_checks_open()
             "/readyz",
             "/operator/metrics",
         ];
+
         if open.iter().any(|part| route.path.contains(part)) {
             assert!(!is_refusal(status(&gateway, route, "").await), "{route:?}");
             continue;
@@ -146,6 +150,7 @@ async fn only_a_route_that_names_login_or_configuration_replaces_its_handler() {
             "openapi.json",
         ];
         gateway.set_routes(json!([]));
+
         let own = status(&gateway, route, "").await;
         let expected = if of_sites.contains(&first) { SITE } else { own };
         for path in broad_paths(route.path) {
@@ -161,6 +166,7 @@ async fn only_a_route_that_names_login_or_configuration_replaces_its_handler() {
                 );
             }
         }
+
         gateway.set_routes(json!([{"path": route.path, "url": url}]));
         let expected = if is_reserved { own } else { SITE };
         assert_eq!(status(&gateway, route, "").await, expected, "{route:?}");
@@ -186,6 +192,7 @@ async fn a_site_keeps_the_login_requests_that_the_gateway_does_not_serve() {
 async fn a_rule_applies_only_to_its_hosts() {
     let gateway = TestGateway::with_authentication().await;
     gateway.set_routes(json!([{"path": "/{*rest}", "url": start_site().await}]));
+
     let settings = gateway.set_access(json!([
         {"path": "/{*rest}", "hosts": ["*.shop.test", "Shop.test"], "public": true},
         {"path": "/{*rest}", "host": "admin.shop.test", "scopes": ["admin"]},
@@ -193,6 +200,7 @@ async fn a_rule_applies_only_to_its_hosts() {
         {"path": "/news", "hosts": "admin.shop.test"},
     ]));
     assert_eq!(settings.warnings(), []);
+
     for version in VERSIONS {
         for (host, path, expected) in [
             ("shop.test", "/", SITE),
@@ -221,6 +229,7 @@ async fn a_stored_rule_with_a_mistake_allows_nothing_and_still_restricts() {
         {"path": "/ping", "methods": methods, "scopes": ["admin"]},
     ]));
     assert_eq!(settings.warnings().len(), 4);
+
     let staff = bearer(&settings, "staff");
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     for path in ["/metrics", "/users", "/nacos/v1/cs/configs", "/ping"] {

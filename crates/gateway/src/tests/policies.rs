@@ -22,6 +22,7 @@ async fn clients_learn_what_is_left_of_a_limit() {
     let policies = json!({"paths": [{"path": "/hello", "limits": [limit]}]});
     let gateway = TestGateway::start().await;
     gateway.set_policies(policies);
+
     for version in VERSIONS {
         let mut client = gateway.connect(version).await;
         let key = format!("secret-of-{version:?}");
@@ -38,10 +39,12 @@ async fn clients_learn_what_is_left_of_a_limit() {
                 assert_eq!(response.json()["message"], "too many requests: /hello");
             }
         }
+
         let response = client.call("GET", "/ping", None).await;
         assert_eq!(response.status, 200);
         assert!(!response.headers.contains_key("ratelimit-limit"));
     }
+
     let refused = r#"catena_policy_refused_total{policy="/hello",reason="RATE_LIMITED"} 2"#;
     gateway.wait_for_metric(refused).await;
 }
@@ -52,6 +55,7 @@ async fn grpc_clients_get_a_code_and_a_delay() {
     let gateway = TestGateway::start().await;
     let routes = json!([{"path": "/shop.Orders/{*rest}", "service": "shop"}]);
     gateway.set_routes_and_policies(routes, policies);
+
     let mut client = gateway.connect(Version::Http2).await;
     let headers = [("content-type", "application/grpc")];
     // The first call is allowed, although no instance of the service is registered.
@@ -79,6 +83,7 @@ async fn an_encoded_slash_does_not_avoid_the_limits_of_a_path() {
         {"path": "/files/{name}", "limits": ["1/h"]},
     ]});
     gateway.set_routes_and_policies(routes, policies);
+
     let mut client = gateway.client().await;
     for (path, reason) in [
         ("/reports%2F7", "NO_INSTANCE"),
@@ -117,11 +122,13 @@ async fn full_pool_refuses_requests_at_once() {
         json!({"paths": [{"path": "/trouble/gate", "serve": "pool", "workers": 1, "queue": 0}]});
     let gateway = TestGateway::start().await;
     gateway.set_policies(policies);
+
     for version in VERSIONS {
         let mut first = gateway.connect(version).await;
         let request = first.request("GET", "/trouble/gate", &[], "");
         let first = tokio::spawn(async move { first.try_send(request).await });
         gateway.gate.wait_for_request().await;
+
         let mut second = gateway.connect(version).await;
         let response = second.call("GET", "/trouble/gate", None).await;
         assert_eq!(
@@ -131,6 +138,7 @@ async fn full_pool_refuses_requests_at_once() {
         assert_eq!(response.headers["retry-after"], "1");
         // Other paths have no pool.
         assert_eq!(second.call("GET", "/hello", None).await.status, 200);
+
         gateway.gate.release(1);
         assert_eq!(first.await.unwrap().unwrap().status, 200);
     }
@@ -147,17 +155,20 @@ async fn long_polls_leave_their_worker() {
     let center = ConfigCenter::new(gateway.app.kv());
     let published = center.publish(&document, change, ExpectedVersion::Absent);
     published.await.unwrap();
+
     let path = "/v1/config/default/shop/main.yaml";
     let policies = json!({"paths": [
         {"path": "/v1/config/{*rest}", "serve": "pool", "workers": 1, "queue": 0},
     ]});
     gateway.set_policies(policies);
+
     let mut waiting = gateway.client().await;
     let request = waiting.request("GET", &format!("{path}?wait=60s&version=1"), &[], "");
     let poll = tokio::spawn(async move { waiting.try_send(request).await });
     gateway
         .wait_for_metric(r#"catena_requests_in_flight{protocol="http"} 1"#)
         .await;
+
     let mut client = gateway.client().await;
     let read = async || {
         let response = client.call("GET", path, None).await;
@@ -181,10 +192,12 @@ async fn settings_change_without_a_failed_request() {
         json!({"path": "/{*rest}", "serve": "guarded", "limits": ["1000000/s"]}),
         json!({"path": "/hello", "serve": "pool", "workers": 8, "queue": 0}),
     ];
+
     let gateway = TestGateway::start().await;
     gateway.set_policies(with(variants[0].clone()));
     let mut client = gateway.client().await;
     assert_eq!(client.call("GET", "/ping", None).await.status, 200);
+
     let is_done = Arc::new(AtomicBool::new(false));
     let mut clients = Vec::new();
     for version in VERSIONS {
@@ -196,11 +209,13 @@ async fn settings_change_without_a_failed_request() {
             }
         }));
     }
+
     for round in 0..200 {
         gateway.set_policies(with(variants[round % variants.len()].clone()));
         assert_eq!(client.call("GET", "/ping", None).await.status, 429);
     }
     is_done.store(true, Ordering::Relaxed);
+
     for client in clients {
         client.await.unwrap();
     }

@@ -264,6 +264,7 @@ async fn requests_get_the_expected_status_and_reason() {
             let response = client.call_with(method, path, headers, body).await;
             let row = format!("{version:?} {method} {path} {headers:?} {body}: {response:?}");
             assert_eq!(response.headers["x-trace-id"].len(), 32, "{row}");
+
             if reason.is_empty() {
                 // A gRPC request gets UNIMPLEMENTED: a `grpc-status` header with HTTP status 200.
                 assert_eq!(response.headers["grpc-status"], "12", "{row}");
@@ -274,6 +275,7 @@ async fn requests_get_the_expected_status_and_reason() {
                 (*status, *reason),
                 "{row}"
             );
+
             let json = response.json();
             assert_eq!(json["code"], *status, "{row}");
             assert!(json["data"].is_null(), "{row}");
@@ -284,6 +286,7 @@ async fn requests_get_the_expected_status_and_reason() {
             );
             assert!(!response.body.contains("secret"), "{row}");
         }
+
         // None of the requests has closed the connection.
         assert_eq!(client.call("GET", "/ping", None).await.status, 200);
     }
@@ -300,6 +303,7 @@ async fn allowed_methods_are_listed_and_head_has_no_body() {
             allowed.contains("GET") && allowed.contains("POST"),
             "{allowed}"
         );
+
         let options = client.call("OPTIONS", "/users", None).await;
         assert_eq!((options.status, options.body.as_str()), (204, ""));
         assert!(options.headers.contains_key("allow"));
@@ -309,6 +313,7 @@ async fn allowed_methods_are_listed_and_head_has_no_body() {
                 .keys()
                 .any(|name| name.as_str().starts_with("access-control"))
         );
+
         let head = client.call("HEAD", "/ping", None).await;
         assert_eq!((head.status, head.body.as_str()), (200, ""));
     }
@@ -383,6 +388,7 @@ async fn validation_errors_name_each_field_in_the_requested_language() {
         assert_eq!(zh.details(), pairs);
         assert_eq!(zh.json()["details"][0]["message"], "用户名不能为空");
         assert_eq!(zh.json()["message"], "参数校验失败");
+
         let headers = [
             ("content-type", "application/json"),
             ("accept-language", "en-GB,zh;q=0.5"),
@@ -391,6 +397,7 @@ async fn validation_errors_name_each_field_in_the_requested_language() {
         assert_eq!(en.details(), pairs);
         assert_eq!(en.json()["details"][0]["message"], "name must not be blank");
         assert_eq!(en.json()["message"], "validation failed");
+
         let mixed = client.call("POST", "/users", Some(r#"{"age":"x"}"#)).await;
         let rules: Vec<_> = mixed
             .details()
@@ -422,11 +429,13 @@ async fn health_and_metrics_report_requests() {
     let gateway = TestGateway::start().await;
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     assert_eq!(client.call("GET", "/healthz", None).await.status, 200);
+
     let ready = client.call("GET", "/readyz", None).await;
     assert_eq!(
         (ready.status, ready.json()["checks"]["database"].as_str()),
         (200, Some("ok"))
     );
+
     client.call("GET", "/trouble/panic", None).await;
     client.call("GET", "/nowhere", None).await;
     client.call("GET", "/user/7", None).await;
@@ -435,6 +444,7 @@ async fn health_and_metrics_report_requests() {
         .health()
         .set("registration", Err("lease lost".to_owned()));
     assert_eq!(client.call("GET", "/readyz", None).await.status, 503);
+
     let metrics = client.call("GET", "/metrics", None).await.body;
     for line in [
         r#"catena_requests_total{method="GET",protocol="http",route="/trouble/panic",status="500"} 1"#,
@@ -487,6 +497,7 @@ async fn unsupported_upgrade_is_ignored() {
         let response = client.call_with("GET", "/ping", &handshake, "").await;
         assert_eq!(response.status, 200, "{response:?}");
     }
+
     let foreign = [&handshake[..], &[("origin", "http://evil.example")]].concat();
     let refused = client.call_with("GET", "/ping", &foreign, "").await;
     assert_eq!(

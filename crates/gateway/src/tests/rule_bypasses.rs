@@ -106,6 +106,7 @@ async fn access_rules_hold_for_all_spellings() {
     ]);
     let gateway = start(access, json!([]), None).await;
     let plain = gateway.token(&[]).await;
+
     let admin = gateway.token(&["admin"]).await;
     for (line, name) in SPELLINGS {
         let call = async |token: &str| {
@@ -117,6 +118,7 @@ async fn access_rules_hold_for_all_spellings() {
         let (_method, target) = line.split_once(' ').unwrap();
         assert_eq!(call(&admin).await.body, format!("{target} for 127.0.0.1"));
     }
+
     for (line, status) in [
         ("GET /app/Pub/A%2Fb;v=1", 200),
         ("GET /app/pub/a", 401),
@@ -126,6 +128,7 @@ async fn access_rules_hold_for_all_spellings() {
     ] {
         assert_eq!(send(&gateway, line, &[], "").await.status, status, "{line}");
     }
+
     let preflight = [("access-control-request-method", "PUT")];
     for (query, status) in [("", 200), ("?_method=DELETE", 401)] {
         let line = format!("OPTIONS /app/item/1{query}");
@@ -140,6 +143,7 @@ async fn limits_hold_for_all_spellings() {
         {"path": "/app/item/{id}", "methods": ["DELETE"], "limits": ["1/24h"]},
         {"path": "/app/getReport", "limits": ["1/24h"]},
     ]);
+
     let gateway = start(json!([]), policies, None).await;
     let token = gateway.token(&[]).await;
     let headers = [("authorization", &token[..]), ("prefer", "respond-async")];
@@ -150,12 +154,14 @@ async fn limits_hold_for_all_spellings() {
             "{line}"
         );
     }
+
     for (line, name) in SPELLINGS {
         let mut headers = headers.to_vec();
         headers.extend(name.map(|name| (name, "DELETE")));
         let response = send(&gateway, line, &headers, "").await;
         assert_eq!(response.status, 429, "{line} {name:?}");
     }
+
     let other = send(&gateway, "DELETE /app/Other;v", &headers, "").await;
     assert_eq!(other.status, 202);
 }
@@ -169,6 +175,7 @@ async fn a_rule_applies_to_all_paths_of_its_operation() {
     ]);
     let gateway = start(access, json!([]), None).await;
     let plain = gateway.token(&[]).await;
+
     let support = gateway.token(&["support"]).await;
     for (line, status) in [
         ("GET /user/7", 404),
@@ -182,11 +189,13 @@ async fn a_rule_applies_to_all_paths_of_its_operation() {
             assert_eq!(response.status, status, "{line}");
         }
     }
+
     assert_eq!(
         delete_by_grpc(&gateway, &plain).await,
         Code::PermissionDenied
     );
     assert_eq!(delete_by_grpc(&gateway, &support).await, Code::NotFound);
+
     let headers = [
         ("authorization", &plain[..]),
         ("content-type", "application/grpc"),
@@ -211,6 +220,7 @@ async fn new_settings_reserve_the_management_of_users() {
     ]);
     let gateway = start(access, json!([]), None).await;
     let plain = gateway.token(&[]).await;
+
     let admin = gateway.token(&["admin"]).await;
     let alice = r#"{"name":"Alice","email":"alice@example.com"}"#;
     for (line, token, status) in [
@@ -229,6 +239,7 @@ async fn new_settings_reserve_the_management_of_users() {
         let response = send(&gateway, line, &headers, body).await;
         assert_eq!(response.status, status, "{line}");
     }
+
     assert_eq!(
         delete_by_grpc(&gateway, &plain).await,
         Code::PermissionDenied

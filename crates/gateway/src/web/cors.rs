@@ -94,6 +94,7 @@ impl Fields {
         let has_wildcard = |names: &[String]| names.iter().any(|name| name == "*");
         let methods = Methods::parse(&self.methods).ok_or(method_form)?;
         let mut warnings = Vec::from_iter(methods.warning().map(|text| ("methods", text)));
+
         let methods = match methods.is_wildcard() {
             true => {
                 let names = self
@@ -105,10 +106,12 @@ impl Fields {
             }
             false => join(&methods.into_list()),
         };
+
         if self.credentials && has_wildcard(&self.exposed_headers) {
             let message = "browsers ignore \"*\" together with `credentials`: list the headers";
             warnings.push(("exposed-headers", message));
         }
+
         let headers = self.headers.filter(|names| !has_wildcard(names));
         let headers = headers.map(|names| header_list(&names).ok_or(header_form));
         let always = EXPOSED_HEADERS.map(str::to_owned);
@@ -154,6 +157,7 @@ mod tests {
         assert_eq!(rules.methods, "GET, HEAD, POST, PUT, PATCH, DELETE");
         assert!(rules.headers.is_none() && !rules.credentials);
         assert_eq!(rules.max_age.as_secs(), 600);
+
         let rules = parse(json!({
             "origins": [], "methods": ["get"], "headers": ["X-A", "x-b"], "exposed-headers": ["x-total"],
             "credentials": true, "max-age": "1h"
@@ -163,6 +167,7 @@ mod tests {
             (rules.methods, rules.headers.unwrap()),
             ("GET".parse().unwrap(), "x-a, x-b".parse().unwrap())
         );
+
         let exposed = rules.exposed_headers.to_str().unwrap();
         assert!(exposed.starts_with("etag, ") && exposed.ends_with(", x-total"));
         assert!(WebSettings::default().cors.is_none());
@@ -203,9 +208,11 @@ mod tests {
             .map(|(key, _)| key)
             .collect();
         assert_eq!(keys, ["cors.exposed-headers"]);
+
         let rules = settings.cors.unwrap().rules;
         assert_eq!(rules.methods, "*, DELETE, GET, HEAD, PATCH, POST, PUT");
         assert_eq!(rules.headers, None);
+
         let misspelt = parse(json!({"origins": [], "methods": ["DELTE"]})).unwrap();
         assert_eq!(misspelt.warnings()[0].0, "cors.methods");
     }

@@ -128,6 +128,7 @@ impl Connection {
         let is_head = attempt.head.method == Method::HEAD;
         self.upload = request::write_head(attempt, &self.host, &mut self.output);
         self.sending = Sending::NotBegun;
+
         // The start of the buffer is more likely to be in the processor's cache.
         let _is_shared = !self.input.try_reclaim(HEAD_READ_BYTES);
         async move {
@@ -157,6 +158,7 @@ impl Connection {
                 _ => failure(FailureKind::Lost)(reason),
             }));
         }
+
         loop {
             let known = self.input.len();
             let is_open = ready!(self.poll_read(HEAD_READ_BYTES, cx));
@@ -167,6 +169,7 @@ impl Connection {
             if (1..HEAD_READ_BYTES).contains(&known) && !self.input[known..].contains(&b'\n') {
                 continue;
             }
+
             let head = response::parse_head(&mut self.input, is_head);
             if let Some(head) = head.map_err(failure(FailureKind::InvalidResponse))? {
                 return Poll::Ready(Ok(head));
@@ -241,6 +244,7 @@ impl Connection {
             if frame.is_some() || self.decoder == Decoder::Done {
                 return Poll::Ready(Ok(frame));
             }
+
             let bytes = match self.decoder {
                 // With room to spare, tokio knows that the socket is empty, and saves a system call.
                 Decoder::Length(left) => left.min(READ_BYTES_MAX as u64) as usize + 1,
@@ -262,6 +266,7 @@ impl Connection {
         if self.decoder != Decoder::Done {
             return;
         }
+
         if self.sending == Sending::Begun
             && self.is_accepted
             && let Ok(runtime) = Handle::try_current()

@@ -85,6 +85,7 @@ impl Http1Pool {
         if attempt.head.headers.contains_key(header::UPGRADE) {
             return self.send_upgrade(endpoint, attempt).await;
         }
+
         let now = Instant::now();
         let idle = self.idle.lock().entry(key).or_default().clone();
         let connection = match idle.take(now) {
@@ -112,6 +113,7 @@ impl Http1Pool {
             let target = request.uri().path_and_query().cloned();
             *request.uri_mut() = target.map(Uri::from).unwrap_or_default();
             request.headers_mut().entry(header::HOST).or_insert(host);
+
             let failure = |error: hyper::Error| SendFailure {
                 kind: match error.is_parse() {
                     true => FailureKind::InvalidResponse,
@@ -119,6 +121,7 @@ impl Http1Pool {
                 },
                 reason: error_chain(&error),
             };
+
             let handshake = http1::handshake(TokioIo::new(stream)).await;
             let (mut sender, connection) = handshake.map_err(failure)?;
             // The task ends with the response, to which it also reports its errors.

@@ -40,10 +40,12 @@ pub(super) fn write_head(
     if target.starts_with('?') {
         output.push(b'/');
     }
+
     output.extend_from_slice(target.as_bytes());
     output.extend_from_slice(b" HTTP/1.1\r\n");
     let host = head.headers.get(header::HOST).unwrap_or(host);
     write_field(&header::HOST, host, output);
+
     let replacements = || timeout.iter().chain(&trace);
     let (mut declared, mut is_chunked) = (None, false);
     for (name, value) in &head.headers {
@@ -55,9 +57,11 @@ pub(super) fn write_head(
             _ => write_field(name, value, output),
         }
     }
+
     for (name, value) in replacements() {
         write_field(name, value, output);
     }
+
     if body.is_end_stream() {
         // Some servers refuse a POST without a length.
         if declared.is_some() || is_chunked {
@@ -66,6 +70,7 @@ pub(super) fn write_head(
         output.extend_from_slice(b"\r\n");
         return None;
     }
+
     let declared = || declared?.to_str().ok()?.parse().ok();
     let length = body.size_hint().exact().or_else(declared);
     let length = length.filter(|_| !is_chunked);
@@ -73,6 +78,7 @@ pub(super) fn write_head(
         Some(length) => write_text(format_args!("content-length: {length}\r\n\r\n"), output),
         None => output.extend_from_slice(b"transfer-encoding: chunked\r\n\r\n"),
     }
+
     let announced = head.headers.get_all(header::TRAILER);
     Some(Upload {
         body,
@@ -195,6 +201,7 @@ mod tests {
         let (head, ()) = request.body(()).unwrap().into_parts();
         let trailers = ["sum", "other", "host"].map(HeaderName::from_static);
         let trailers = trailers.map(|name| (name, HeaderValue::from(1)));
+
         let frames = parts.iter().map(|part| Frame::data(Bytes::from(*part)));
         let frames = frames.chain([Frame::trailers(HeaderMap::from_iter(trailers))]);
         let frames: Vec<_> = frames.map(Ok::<_, Infallible>).collect();
@@ -205,10 +212,12 @@ mod tests {
             body: RequestBody::single_use(body),
             timeout: None,
         };
+
         let mut output = Vec::new();
         let mut upload = write_head(attempt, &HeaderValue::from_static("h"), &mut output).unwrap();
         let cx = &mut Context::from_waker(Waker::noop());
         while upload.poll_write(&mut output, cx)? == Poll::Ready(false) {}
+
         let text = String::from_utf8(output).unwrap();
         Ok(text.replace("POST /a?b HTTP/1.1\r\nhost: h\r\n", ""))
     }
@@ -225,6 +234,7 @@ mod tests {
         ] {
             assert_eq!(written(headers, &["ab", "", "c"]).unwrap(), expected);
         }
+
         assert!(written(&[length], &["ab"]).unwrap_err().contains("shorter"));
         assert!(
             written(&[length], &["abcd"])

@@ -44,6 +44,7 @@ pub(super) fn parse_head(input: &mut BytesMut, is_head: bool) -> Result<Option<H
         let Status::Complete(length) = status.map_err(|error| error.to_string())? else {
             return incomplete(input, HEAD_BYTES_MAX, "the head");
         };
+
         let head = match parsed.code {
             Some(100 | 102..200) => None,
             _ => Some(head(&parsed, &input[..length], is_head)?),
@@ -135,6 +136,7 @@ fn head(parsed: &httparse::Response<'_, '_>, text: &[u8], is_head: bool) -> Resu
         framing.add(&name, parsed.value)?;
         headers.append(name, value);
     }
+
     let decoder = match (framing.is_chunked, framing.length) {
         _ if status == StatusCode::SWITCHING_PROTOCOLS => {
             return Err("the server changes to a protocol that was not requested".to_owned());
@@ -146,6 +148,7 @@ fn head(parsed: &httparse::Response<'_, '_>, text: &[u8], is_head: bool) -> Resu
         (false, Some(0)) => Decoder::Done,
         (false, Some(length)) => Decoder::Length(length),
     };
+
     // The server may be confused about where its next response begins.
     let is_no_content = status == StatusCode::NO_CONTENT;
     let is_ambiguous = match (framing.is_chunked, framing.length) {
@@ -158,18 +161,21 @@ fn head(parsed: &httparse::Response<'_, '_>, text: &[u8], is_head: bool) -> Resu
     } else if let (Some(length), 2..) = (framing.length, framing.lengths) {
         headers.insert(header::CONTENT_LENGTH, length.into());
     }
+
     let mut response = Response::new(());
     *response.status_mut() = status;
     *response.headers_mut() = headers;
     if is_http10 {
         *response.version_mut() = Version::HTTP_10;
     }
+
     if let Some(reason) = parsed.reason
         && status.canonical_reason() != Some(reason)
         && let Ok(reason) = ReasonPhrase::try_from(reason.as_bytes())
     {
         response.extensions_mut().insert(reason);
     }
+
     Ok(Head {
         response,
         is_persistent: (!is_http10 || framing.says_keep_alive)
@@ -302,6 +308,7 @@ mod tests {
                 }
             }
         }
+
         let head = head.ok_or("no head")?;
         let is_reusable = head.is_persistent && head.decoder == Decoder::Done && input.is_empty();
         Ok((head.response.status().as_u16(), content, is_reusable))

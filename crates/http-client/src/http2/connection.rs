@@ -113,6 +113,7 @@ impl Connection {
         let stream = connector.connect(&endpoint).await?;
         let configured = stream.tcp().with_socket(set_socket_options);
         configured.map_err(|error| error_chain(&error))?;
+
         let (io, mut first_frame) = FirstFrameReader::new(stream);
         let (sender, mut connection) = h2::client::Builder::new()
             .enable_push(false)
@@ -123,6 +124,7 @@ impl Connection {
             .handshake(io)
             .await
             .map_err(|error| error_chain(&error))?;
+
         let first_frame = tokio::select! {
             // The first frame explains why the connection ended, so it is checked first.
             biased;
@@ -133,6 +135,7 @@ impl Connection {
                 _ => None,
             },
         };
+
         let streams_max = match first_frame.ok_or(NOT_ACCEPTED)? {
             FirstFrame::Settings { streams_max } => streams_max,
             FirstFrame::Tls => {
@@ -142,6 +145,7 @@ impl Connection {
             }
             FirstFrame::Other => return Err("the instance does not support HTTP/2".to_owned()),
         };
+
         let pings = connection.ping_pong().expect("nothing else takes it");
         let probe = Arc::new(Notify::new());
         let silence = ping_until_silent(pings, streams, probe.clone());
@@ -155,6 +159,7 @@ impl Connection {
                 debug!(%endpoint, reason, "connection lost");
             }
         });
+
         Ok(Self {
             sender: Mutex::new(sender),
             scheme,
@@ -186,14 +191,17 @@ impl Connection {
         let ends_with_response = extensions.get::<EndsWithResponse>().is_some();
         let (mut head, body) = (attempt.copy_head(), attempt.body);
         request::prepare(&mut head, &self.scheme, &self.authority);
+
         let has_body = !body.is_end_stream();
         let mut sender = self.sender.lock().await;
         let ready = poll_fn(|cx| sender.poll_ready(cx)).await;
         let begun = ready.and_then(|()| sender.send_request(head, !has_body));
         let (response, stream) = begun.map_err(|error| failure(FailureKind::Refused, error))?;
+
         // Waits until the stream is open. Until then, h2 has one waker for this and for the body.
         let _response_fails_too = poll_fn(|cx| sender.poll_ready(cx)).await;
         drop(sender);
+
         let mut upload = has_body.then(|| request::send_body(body, stream)).flatten();
         match response.await {
             Ok(response) => {

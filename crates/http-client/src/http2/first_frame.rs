@@ -87,15 +87,18 @@ fn parse_first_frame(received: &[u8]) -> Option<FirstFrame> {
     if received.starts_with(&TLS_ALERT) {
         return Some(FirstFrame::Tls);
     }
+
     let head = received.get(..FRAME_HEADER_BYTES)?;
     if head[3] != TYPE_SETTINGS {
         return Some(FirstFrame::Other);
     }
+
     let length = usize::from(head[0]) << 16 | usize::from(head[1]) << 8 | usize::from(head[2]);
     let end = (FRAME_HEADER_BYTES + length).min(FIRST_FRAME_BYTES_MAX);
     let settings = received
         .get(FRAME_HEADER_BYTES..end)?
         .chunks_exact(SETTING_BYTES);
+
     let mut streams_max = u32::MAX;
     for setting in settings {
         if setting[..2] == MAX_CONCURRENT_STREAMS.to_be_bytes() {
@@ -172,11 +175,14 @@ mod tests {
         for length in 0..frame.len() {
             assert_eq!(parse_first_frame(&frame[..length]), None, "{length}");
         }
+
         let streams_max = 70_000;
         let whole = Some(FirstFrame::Settings { streams_max });
         assert_eq!(parse_first_frame(&frame), whole);
+
         let more = [frame.as_slice(), &[0; 100]].concat();
         assert_eq!(parse_first_frame(&more), whole);
+
         let none = [0, 0, 0, TYPE_SETTINGS, 0, 0, 0, 0, 0];
         let streams_max = u32::MAX;
         assert_eq!(
@@ -212,6 +218,7 @@ mod tests {
             first_frame.await,
             Ok(FirstFrame::Settings { streams_max: 7 })
         );
+
         let (mut reader, first_frame) = FirstFrameReader::new(server(&received[..5]));
         reader.read_to_end(&mut read).await.unwrap();
         drop(reader);

@@ -217,6 +217,7 @@ impl Http2Pool {
             instance
                 .connections
                 .retain(|connection| connection.is_in_use() || connection.used_at.elapsed() < idle);
+
             if !is_listed(key.instance) {
                 // A frozen process loses its lease. Its streams end if it does not answer a ping.
                 let opened = instance
@@ -280,6 +281,7 @@ impl Http2Pool {
                 .connections
                 .push(PooledConnection::open(&self.connector, endpoint));
         }
+
         let connection = instance
             .choose()
             .expect("a connection existed or was just added");

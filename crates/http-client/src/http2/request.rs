@@ -31,6 +31,7 @@ pub(super) fn prepare(request: &mut Request<()>, scheme: &Scheme, authority: &Au
     let headers = request.headers_mut();
     let host = headers.remove(header::HOST);
     let host = host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
+
     let mut forbidden = Vec::<HeaderName>::new();
     for (name, value) in &mut *headers {
         match name.as_str() {
@@ -46,12 +47,15 @@ pub(super) fn prepare(request: &mut Request<()>, scheme: &Scheme, authority: &Au
             _ => {}
         }
     }
+
     for name in forbidden {
         headers.remove(name);
     }
+
     let mut parts = std::mem::take(request.uri_mut()).into_parts();
     parts.scheme = Some(scheme.clone());
     parts.authority = Some(host.unwrap_or_else(|| authority.clone()));
+
     let path = &mut parts.path_and_query;
     path.get_or_insert(PathAndQuery::from_static("/"));
     *request.uri_mut() = Uri::from_parts(parts).expect("the URI has all three parts");
@@ -88,6 +92,7 @@ impl Upload {
             while self.next.is_some() && self.has_sent && self.stream.capacity() == 0 {
                 ready!(self.stream.poll_capacity(cx)).ok_or(Reason::STREAM_CLOSED)??;
             }
+
             if let Some(data) = self.next.take() {
                 let is_last = self.body.is_end_stream();
                 self.stream.send_data(data, is_last)?;
@@ -96,9 +101,11 @@ impl Upload {
                     return Poll::Ready(Ok(()));
                 }
             }
+
             let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
                 return self.stream.poll_reset(cx).map_ok(drop);
             };
+
             match frame.map(|frame| frame.map(|frame| frame.into_data())) {
                 Some(Ok(Ok(data))) if data.is_empty() => {}
                 Some(Ok(Ok(data))) => {

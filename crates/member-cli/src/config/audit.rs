@@ -20,9 +20,11 @@ pub(super) fn settings(values: &FlagValues) -> Result<Option<AuditConfig>, Strin
             None => Ok(None),
         };
     }
+
     let mut config = AuditConfig::new(dir);
     config.bytes_max = values.uint(MAX_BYTES);
     config.records_routine = values.bool(ROUTINE);
+
     let prefixes = catena_text::list(values.text(PREFIXES));
     config.routine_prefixes = prefixes.map(str::to_owned).collect();
     if config.bytes_max < AuditConfig::BYTES_MIN {

@@ -116,6 +116,7 @@ impl Entry<'_> {
             notices.push(Notice::UnknownKey { key: path });
             return Ok(());
         };
+
         let text = match convert(flag) {
             Ok(text) => text,
             Err(expected) => {
@@ -123,12 +124,14 @@ impl Entry<'_> {
                 return Err(self.fail(problem));
             }
         };
+
         // An empty list of URLs means the default.
         let is_default =
             matches!(flag.kind, ValueKind::Urls | ValueKind::UrlsOrNone) && text.is_empty();
         if is_default || self.is_merged && self.reader.values.is_set(flag.name) {
             return Ok(());
         }
+
         let set = self.reader.values.set(flag, &text, &path);
         set.map_err(|error| {
             self.fail(match (path.as_str(), flag.kind) {
@@ -217,15 +220,18 @@ impl<'de> Visitor<'de> for Entry<'_> {
             })? {}
             return Ok(());
         }
+
         let is_list = flag_for_key(&self.path).is_some_and(|flag| LIST_KEYS.contains(&flag.name));
         if !is_list {
             while list.next_element::<IgnoredAny>()?.is_some() {}
             return self.set("[…]", |_| Err("one value, not a list"));
         }
+
         let mut texts: Vec<String> = Vec::new();
         while let Some(text) = list.next_element()? {
             texts.push(text);
         }
+
         let text = texts.join(",");
         self.set(&text, |_| Ok(text.clone()))
     }
@@ -235,6 +241,7 @@ impl<'de> Visitor<'de> for Entry<'_> {
             while map.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
             return self.set("{…}", |_| Err("one value, not a section"));
         }
+
         while let Some(key) = map.next_key::<String>()? {
             let is_merge_key = key == "<<";
             let key = key.to_ascii_lowercase();

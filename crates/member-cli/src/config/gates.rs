@@ -84,6 +84,7 @@ pub(crate) fn parse(text: &str) -> Result<BTreeMap<&'static str, bool>, String> 
                 "invalid value of {name}={value}, err: strconv.ParseBool: parsing \"{value}\": invalid syntax"
             )
         })?;
+
         match name {
             "AllAlpha" => set_stage(&mut given, ALPHA, value),
             "AllBeta" => set_stage(&mut given, BETA, value),

@@ -49,6 +49,7 @@ pub fn read_values(arguments: &[String]) -> Result<Action<FlagValues>, Error> {
         mut values,
         unexpected,
     } = parse::command_line(arguments).map_err(Error::Usage)?;
+
     match (action, unexpected) {
         (Action::Help, _) => return Ok(Action::Help),
         (_, Some(unexpected)) => {
@@ -63,6 +64,7 @@ pub fn read_values(arguments: &[String]) -> Result<Action<FlagValues>, Error> {
         (Action::Version, None) => return Ok(Action::Version),
         (Action::Run(()), None) => {}
     }
+
     let variable = |name: &str| std::env::var(name).ok();
     match parse::config_file(&values, variable) {
         Some(path) => values = read_file(&path).map_err(Error::InvalidSettings)?,

@@ -30,6 +30,7 @@ pub(super) fn outputs(
             _ => outputs.push(output),
         }
     }
+
     if member.rotation.is_none() && (rotates || values.is_set("log-rotation-config-json")) {
         notices.push(Notice::NoEffect {
             flag: "--log-rotation-config-json".to_owned(),
@@ -48,6 +49,7 @@ fn rotation(path: PathBuf, json: &str, notices: &mut Vec<Notice>) -> Result<Rota
         bytes_max: MEGABYTES_DEFAULT << 20,
         ..Rotation::default()
     };
+
     for (key, value) in options.iter().filter(|(_, value)| !value.is_null()) {
         let invalid =
             |what| format!("invalid log rotation config: {key} is {value}, but must be {what}");
@@ -56,6 +58,7 @@ fn rotation(path: PathBuf, json: &str, notices: &mut Vec<Notice>) -> Result<Rota
                 .as_u64()
                 .ok_or_else(|| invalid("a whole number, at least 0"))
         };
+
         let boolean = || value.as_bool().ok_or_else(|| invalid("true or false"));
         match key.to_ascii_lowercase().as_str() {
             "maxsize" if number()? == 0 => {}

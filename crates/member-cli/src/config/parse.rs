@@ -32,6 +32,7 @@ pub(crate) fn command_line(arguments: &[String]) -> Result<CommandLine, String> 
             unexpected = Some(argument.clone());
             break;
         };
+
         let name = name.strip_prefix('-').unwrap_or(name);
         if name.is_empty() {
             // `--` ends the flags.
@@ -41,6 +42,7 @@ pub(crate) fn command_line(arguments: &[String]) -> Result<CommandLine, String> 
         if name.starts_with(['-', '=']) {
             return Err(format!("bad flag syntax: {argument}"));
         }
+
         let (name, value) = match name.split_once('=') {
             Some((name, value)) => (name, Some(value)),
             None => (name, None),
@@ -52,6 +54,7 @@ pub(crate) fn command_line(arguments: &[String]) -> Result<CommandLine, String> 
                 unexpected,
             });
         }
+
         let flag = flags::find(name).ok_or_else(|| unknown(name))?;
         let value = match value {
             Some(value) => value,
@@ -60,6 +63,7 @@ pub(crate) fn command_line(arguments: &[String]) -> Result<CommandLine, String> 
                 .next()
                 .ok_or_else(|| format!("flag needs an argument: -{name}"))?,
         };
+
         // As in etcd, a repeated flag replaces its value. Catena's own list keeps all values.
         let joined = (flag.name == super::audit::PREFIXES && values.is_set(flag.name))
             .then(|| format!("{},{value}", values.text(flag.name)));
@@ -71,6 +75,7 @@ pub(crate) fn command_line(arguments: &[String]) -> Result<CommandLine, String> 
             )
             .map_err(|error| wrong_value(flag, value, &error))?;
     }
+
     let action = match values.bool("version") && unexpected.is_none() {
         true => Action::Version,
         false => Action::Run(()),
@@ -133,6 +138,7 @@ pub(crate) fn environment(
         .filter(|(name, text)| name.starts_with(PREFIX) && !catena_text::trim(text).is_empty())
         .collect();
     variables.sort();
+
     for (variable, _) in &variables {
         let shadowed =
             flag_for_variable(variable).is_some_and(|flag| values.is_set(current_name(flag)));
@@ -142,6 +148,7 @@ pub(crate) fn environment(
             ));
         }
     }
+
     for (variable, text) in variables {
         match flag_for_variable(&variable).filter(|flag| flag.name != "version") {
             Some(flag) => {
@@ -324,6 +331,7 @@ mod tests {
         .unwrap();
         assert_eq!(values.text("name"), "a");
         assert!(!values.is_set("data-dir"));
+
         let unknown = Notice::UnknownVariable {
             variable: "ETCD_X_Y".to_owned(),
         };

@@ -61,6 +61,7 @@ impl ServerSettings {
 pub(crate) fn settings(mut values: FlagValues) -> Result<ServerSettings, String> {
     let mut notices = std::mem::take(&mut values.notices);
     validate::validate(&values, &mut notices)?;
+
     let server = server(&values, &mut notices)?;
     let (outputs, log_outputs) = log_outputs::outputs(&values, &mut notices)?;
     let log = log(&values, outputs)?;
@@ -94,6 +95,7 @@ fn server(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<ServerConfig
     config.listen_client_http = values.sockets("listen-client-http-urls", false);
     config.listen_metrics = values.sockets("listen-metrics-urls", false);
     config.advertise_peer = advertised.peer;
+
     config.advertise_client = advertised.client;
     config.initial_cluster = syntax::parse_initial_cluster(&advertised.cluster);
     config.initial_state = match values.text("initial-cluster-state") {
@@ -103,6 +105,7 @@ fn server(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<ServerConfig
     if let Some(urls) = added_peer_urls(&config) {
         config.advertise_peer = urls;
     }
+
     config.token = values.text("initial-cluster-token").to_owned();
     config.snapshot_count = values.uint("snapshot-count");
     config.catchup_entries = values.uint("snapshot-catchup-entries");
@@ -113,6 +116,7 @@ fn server(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<ServerConfig
     config.max_learners = count(values.int("max-learners"));
     config.quota_bytes = values.int("quota-backend-bytes");
     config.max_request_bytes = size(values.uint("max-request-bytes"));
+
     config.max_txn_ops = size(values.uint("max-txn-ops"));
     config.max_concurrent_streams =
         u32::try_from(values.uint("max-concurrent-streams")).unwrap_or(u32::MAX);
@@ -123,6 +127,7 @@ fn server(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<ServerConfig
     config.compaction_pause = values.duration("compaction-sleep-interval");
     config.watch_progress_interval = values.duration("watch-progress-notify-interval");
     config.warning_unary_duration = values.duration("warning-unary-request-duration");
+
     config.metrics = match values.text("metrics") {
         "extensive" => MetricsDetail::Extensive,
         _ => MetricsDetail::Basic,
@@ -244,6 +249,7 @@ impl AdvertisedUrls {
             }
             false => given.to_owned(),
         };
+
         Self {
             peer,
             client,
@@ -270,10 +276,12 @@ fn advertised(
     if texts != [default_value(flag)] {
         return texts;
     }
+
     let Some(host) = catena_util::default_route_address() else {
         notices.push(Notice::NoDefaultHost);
         return texts;
     };
+
     notices.push(Notice::DefaultHost { host: host.clone() });
     let socket = Url::http(host, port);
     vec![MemberUrl { socket, is_tls }.to_string()]
@@ -289,6 +297,7 @@ pub(crate) fn auto_compaction(values: &FlagValues) -> Result<Option<AutoCompacti
         "" => return Err("undefined auto-compaction-mode".to_owned()),
         other => return Err(format!("unknown auto-compaction-mode \"{other}\"")),
     };
+
     let text = values.text("auto-compaction-retention");
     let number = text.parse::<i64>().ok().filter(|number| *number >= 0);
     let retained = match number {
@@ -297,6 +306,7 @@ pub(crate) fn auto_compaction(values: &FlagValues) -> Result<Option<AutoCompacti
             format!("error parsing CompactionRetention: time: invalid duration \"{text}\"")
         })?,
     };
+
     let retained = u64::try_from(retained).unwrap_or(0);
     Ok(match (retained, periodic) {
         (0, _) => None,
@@ -408,12 +418,14 @@ mod tests {
             --auto-compaction-retention=1000 --compaction-batch-limit=11 --compaction-sleep-interval=2s \
             --watch-progress-notify-interval=3s --warning-unary-request-duration=4s --metrics=extensive \
             --storage-engine=sled";
+
         let flags: Vec<&str> = flags.split_whitespace().collect();
         let url = |port| vec![Url::http("127.0.0.1", port)];
         let mut http = catena_server::HttpConfig::default();
         http.json_gateway = false;
         http.allowed_origins = vec!["https://o".to_owned()];
         http.allowed_hosts = vec!["h".to_owned()];
+
         let expected = ServerConfig {
             name: "a".to_owned(),
             data_dir: "d".into(),
@@ -447,6 +459,7 @@ mod tests {
             metrics: MetricsDetail::Extensive,
             engine: Engine::Sled,
         };
+
         let settings = read(&flags);
         assert_eq!(settings.server, expected);
         assert_eq!(settings.options.http, http);
@@ -461,6 +474,7 @@ mod tests {
             Notice::DefaultHost { host } => Some(host.clone()),
             _ => None,
         });
+
         // Without a default route, localhost is advertised.
         let expected = match &found {
             Some(host) => Url::http(host.clone(), 7).to_string(),
@@ -471,6 +485,7 @@ mod tests {
             std::slice::from_ref(&expected)
         );
         assert_eq!(settings.server.initial_cluster, [pair("a", &expected)]);
+
         let explicit = [&flags[..], &["--initial-advertise-peer-urls", "http://x:7"]].concat();
         assert_eq!(read(&explicit).server.advertise_peer, ["http://x:7"]);
     }

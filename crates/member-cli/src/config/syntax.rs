@@ -156,6 +156,7 @@ pub fn parse_endpoints(text: &str) -> Result<Vec<String>, String> {
         used.any(|(used, _)| used == *scheme)
     };
     let default_scheme = ["https", "http"].into_iter().find(is_used);
+
     let mut endpoints = Vec::new();
     for endpoint in catena_text::list(text) {
         let (scheme, rest) = match parts(endpoint) {
@@ -168,6 +169,7 @@ pub fn parse_endpoints(text: &str) -> Result<Vec<String>, String> {
                     Some((user, address)) => (format!("{user}@"), address),
                     None => (String::new(), &rest[..]),
                 };
+
                 // As in other URLs, a slash can follow the address, and the port of http is 80.
                 let address = address.strip_suffix('/').unwrap_or(address);
                 let address = match scheme.as_deref() {
@@ -177,6 +179,7 @@ pub fn parse_endpoints(text: &str) -> Result<Vec<String>, String> {
                 if address.starts_with(':') {
                     return Err(format!("expected a host before the port: {address}"));
                 }
+
                 let url: Url = format!("http://{address}")
                     .parse()
                     .map_err(|error| format!("{error}"))?;
@@ -188,10 +191,12 @@ pub fn parse_endpoints(text: &str) -> Result<Vec<String>, String> {
                 return Err(format!("URL scheme must be http or https: {endpoint}"));
             }
         };
+
         if !endpoints.contains(&endpoint) {
             endpoints.push(endpoint);
         }
     }
+
     match endpoints.is_empty() {
         true => Err("expected a URL, such as http://127.0.0.1:2379".to_owned()),
         false => Ok(endpoints),
@@ -227,6 +232,7 @@ mod tests {
         ] {
             assert_eq!(parse_endpoints(text).unwrap().join(","), endpoints);
         }
+
         for text in [
             "",
             "a",
@@ -246,6 +252,7 @@ mod tests {
     #[test]
     fn values_are_returned_in_their_usual_spelling() {
         const LEVELS: ValueKind = ValueKind::OneOf(&["info", "warn"]);
+
         for (kind, text, usual) in [
             (ValueKind::Text, " sqlite:users.db\r", "sqlite:users.db"),
             (ValueKind::Bool, "yes", "true"),

@@ -114,15 +114,18 @@ impl TlsFlags {
         let max = version("tls-max-version", TlsVersion::V13);
         let protocols = Protocols::new(min..=max, &suites);
         let protocols = protocols.map_err(|error| format!("--cipher-suites: {error}"))?;
+
         let mut urls = TlsUrls::default();
         urls.listen_client = values.sockets("listen-client-urls", true);
         urls.listen_client_http = values.sockets("listen-client-http-urls", true);
         urls.listen_metrics = values.sockets("listen-metrics-urls", true);
         urls.listen_peer = values.sockets("listen-peer-urls", true);
+
         let mut peer = Side::read(values, &PEER, &protocols)?;
         peer.settings.client_identity =
             identity(values, "peer-client-cert-file", "peer-client-key-file")?;
         peer.settings.trusts_any_server = peer.generates_certificate();
+
         let is_legacy = |name: &String| Protocols::is_legacy_suite(name);
         let flags = Self {
             urls,
@@ -151,6 +154,7 @@ impl TlsFlags {
             }
         }
         self.peer.check_authorities(self.urls.listen_peer.iter())?;
+
         let clients = self.urls.listen_client.iter();
         (self.client).check_authorities(clients.chain(&self.urls.listen_client_http))?;
         if !self.urls.listen_metrics.is_empty() && !self.client.has_certificate() {
@@ -163,6 +167,7 @@ impl TlsFlags {
                     .to_owned(),
             );
         }
+
         let generates = self.client.generates_certificate() || self.peer.generates_certificate();
         if generates && !(1..=auto_tls::YEARS_MAX).contains(&self.years) {
             let max = auto_tls::YEARS_MAX;
@@ -204,6 +209,7 @@ impl TlsFlags {
             &urls.listen_metrics,
         ];
         let has_clients = clients.iter().any(|urls| !urls.is_empty());
+
         let has_peers = !urls.listen_peer.is_empty();
         let mut faults = Vec::new();
         for (side, is_used, advertised, is_for_peers) in [
@@ -272,6 +278,7 @@ impl Side {
         let mut settings = TlsSettings::default();
         settings.identity = identity(values, flags.certificate, flags.key)?;
         settings.authorities = path(values, flags.authorities);
+
         // As in etcd, an authority alone makes certificates mandatory.
         settings.verifies_clients =
             values.bool(flags.verifies_clients) || settings.authorities.is_some();
@@ -279,6 +286,7 @@ impl Side {
         settings.allowed_common_names = list(values, flags.allowed_common_names);
         settings.allowed_hosts = list(values, flags.allowed_hosts);
         settings.protocols = protocols.clone();
+
         let given = |flag| {
             values
                 .origin(flag)
@@ -288,6 +296,7 @@ impl Side {
         if let [Some(common_names), Some(hosts)] = rules {
             return Err(format!("{common_names} and {hosts} are mutually exclusive"));
         }
+
         let rule = rules[0].or(rules[1]).or(given(flags.revocation_list));
         if let Some(rule) = rule.filter(|_| !settings.verifies_clients) {
             return Err(format!(
@@ -295,6 +304,7 @@ impl Side {
                 flags.authorities
             ));
         }
+
         Ok(Self {
             flags,
             settings,
@@ -344,6 +354,7 @@ impl Side {
                 "starting with {side} TLS"
             );
         }
+
         if self.is_auto && settings.identity.is_some() {
             warn!("ignoring {side} auto TLS since certs given");
         }
@@ -353,6 +364,7 @@ impl Side {
                 flags.verifies_clients, flags.authorities
             );
         }
+
         if self.has_certificate() || settings.verifies_clients {
             for url in plain {
                 warn!(%url, "this {side} URL has no TLS: its traffic is not encrypted, and no certificate is required");

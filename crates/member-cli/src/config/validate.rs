@@ -46,6 +46,7 @@ fn logging(values: &FlagValues, _: &mut Vec<Notice>) -> Result<(), String> {
         "capnslog" => return Err("--logger=capnslog is removed in v3.5".to_owned()),
         other => return Err(format!("unknown logger option \"{other}\"")),
     }
+
     let outputs: Vec<&str> = log_outputs(values).collect();
     if outputs.len() > 1 && outputs.contains(&"default") {
         return Err("multi logoutput for \"default\" is not supported yet".to_owned());
@@ -61,6 +62,7 @@ fn logging(values: &FlagValues, _: &mut Vec<Notice>) -> Result<(), String> {
             return Err(error.to_owned());
         }
     }
+
     let format = values.text("log-format");
     if !matches!(format, "" | "json" | "console") {
         return Err(format!(
@@ -137,6 +139,7 @@ fn bootstrap_choice(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<()
             why: "--discovery-srv is not set",
         });
     }
+
     if given("discovery-token") != given("discovery-endpoints") {
         return Err("both --discovery-token and --discovery-endpoints must be set".to_owned());
     }
@@ -152,6 +155,7 @@ fn timeouts(values: &FlagValues, _: &mut Vec<Notice>) -> Result<(), String> {
     if election == 0 {
         return Err("--election-timeout must be >0 (set to 0ms)".to_owned());
     }
+
     if heartbeat.saturating_mul(5) > election {
         return Err(format!(
             "--election-timeout[{election}ms] should be at least as 5 times as --heartbeat-interval[{heartbeat}ms]"
@@ -234,6 +238,7 @@ fn tls_versions(values: &FlagValues, _: &mut Vec<Notice>) -> Result<(), String> 
             ));
         }
     }
+
     if !max.is_empty() && min > max {
         return Err(format!(
             "min version ({min}) is greater than max version ({max})"
@@ -256,15 +261,18 @@ fn unsupported_flags(values: &FlagValues, notices: &mut Vec<Notice>) -> Result<(
         }
         Support::Full | Support::Renamed(_) | Support::FeatureGate(_) | Support::Removed => {}
     };
+
     let given =
         |flag: &&'static Flag| values.is_set(flag.name) && values.differs_from_default(flag);
     for flag in flags::all().filter(given) {
         check(values.origin(flag.name).unwrap_or(flag.name), flag.support);
     }
+
     let gates = gates::states(values);
     for gate in GATES.iter().filter(|gate| gates[gate.name] != gate.default) {
         check(&format!("feature gate {}", gate.name), gate.support);
     }
+
     match unsupported.is_empty() {
         true => Ok(()),
         false => Err(unsupported.join("; ")),

@@ -60,9 +60,11 @@ impl FlagValues {
             }
             Support::Full | Support::NoEffect(_) | Support::Unsupported(_) => flag,
         };
+
         if let Some(warning) = flags::deprecation(flag.name) {
             self.notices.push(Notice::Deprecated { warning });
         }
+
         let (text, origin) = (target.kind.parse(text)?, origin.to_owned());
         self.given.insert(target.name, FlagValue { text, origin });
         Ok(())

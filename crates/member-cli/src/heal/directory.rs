@@ -182,6 +182,7 @@ fn accessible_bytes(path: &Path) -> Result<u64> {
             path.display()
         )
     };
+
     let file = match fs::metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
         file => file.with_context(denied)?,
@@ -190,6 +191,7 @@ fn accessible_bytes(path: &Path) -> Result<u64> {
         let entries = fs::read_dir(path).with_context(denied)?;
         return entries.map(|entry| accessible_bytes(&entry?.path())).sum();
     }
+
     File::options()
         .read(true)
         .write(true)

@@ -257,6 +257,7 @@ impl Healer {
                 healed.map(|time| ([], time)),
             );
         }));
+
         let node = member.node().clone();
         member.run_in_background("own-alarm", Box::pin(stop_when_corrupt(node.clone())));
         member.run_in_background("marker", Box::pin(self.clone().keep_marker(node)));
@@ -278,6 +279,7 @@ impl Healer {
                     .flat_map(|member| member.peer_urls.clone())
                     .collect(),
             };
+
             // A member that catches up passes through old lists, which lack itself.
             if members.present.contains_key(&node.member_id())
                 && written.as_ref() != Some(&founding)
@@ -309,10 +311,12 @@ impl Healer {
             }
             StopReason::Failed { .. } | StopReason::Removed | StopReason::Asked => return,
         };
+
         warn!(
             cause,
             "the data of this member cannot be used; starting again to heal"
         );
+
         let error = match self.directory.note_damage(cause) {
             Ok(()) => shutdown::restart().into(),
             Err(error) => error,

@@ -37,6 +37,7 @@ impl StatefulSet {
             if node.leadership().borrow().led_term().is_none() {
                 continue;
             }
+
             let result = timeout(CHANGE_TIMEOUT, self.change_one(&node))
                 .await
                 .context("no answer")
@@ -56,6 +57,7 @@ impl StatefulSet {
         let replicas @ 1.. = self.replicas().await? else {
             return Ok(());
         };
+
         let members = node.reader().members();
         let id_of = |ordinal| {
             let (_, url) = self.pod(ordinal);
@@ -65,6 +67,7 @@ impl StatefulSet {
                 .find(|member| member.peer_urls.contains(&url))
                 .map(|member| member.id)
         };
+
         let have_all_started = members
             .present
             .values()
@@ -94,6 +97,7 @@ impl StatefulSet {
         {
             return;
         }
+
         let leave = async {
             while !matches!(
                 node.remove_member(node.member_id()).await,
@@ -102,6 +106,7 @@ impl StatefulSet {
                 sleep(RETRY_PAUSE).await;
             }
         };
+
         if timeout(CHANGE_TIMEOUT, leave).await.is_err() {
             warn!("this pod is surplus, but cannot leave the cluster");
         }

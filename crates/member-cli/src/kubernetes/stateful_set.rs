@@ -40,6 +40,7 @@ impl StatefulSet {
                 REPLICAS_MAX - 1
             )
         })?;
+
         let parts = match &member.advertise_peer[..] {
             [url] => url.split_once(&member.name),
             _ => None,
@@ -96,6 +97,7 @@ impl StatefulSet {
             }
             answers => answers?,
         };
+
         settings.server.initial_cluster = pods;
         if notes.get(FORCE_NEW_CLUSTER) == Some(&settings.server.name) {
             ensure!(

@@ -31,6 +31,7 @@ pub(super) async fn run(member: &Member, directory: &Directory) -> Result<()> {
         print("no move is in progress");
         return Ok(());
     };
+
     let (role, status) = identify_again(member, &plan).await?.unzip();
     let is_old = role == Some(Role::Old);
     match (phase, status) {
@@ -47,6 +48,7 @@ pub(super) async fn run(member: &Member, directory: &Directory) -> Result<()> {
         }
         _ => {}
     }
+
     if phase != Phase::Started {
         directory.save(&plan, Phase::Cancelled)?;
     }
@@ -55,6 +57,7 @@ pub(super) async fn run(member: &Member, directory: &Directory) -> Result<()> {
             "switch back now: on every machine, kill the new member and start the old one with --initial-cluster-state existing",
         );
     }
+
     wait_for_old_cluster(member, &plan).await?;
     withdraw(member, directory, &plan).await?;
     print(CANCELLED);
@@ -98,13 +101,16 @@ pub(super) async fn withdraw(member: &Member, directory: &Directory, plan: &Plan
         identify(member, plan).await?.0 == Role::Old,
         "the old member does not run"
     );
+
     let marks = member.marks().await?;
     if !matches!(directory.progress()?, None | Some((_, Phase::Started))) {
         directory.give_up(plan)?;
     }
+
     for mark in marks {
         member.clear(mark).await?;
     }
+
     // After an alarm is cleared, etcd may accept writes until its next start, even with other alarms.
     member.status().await?.check_alarms()?;
     member.check_writes().await?;

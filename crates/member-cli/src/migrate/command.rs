@@ -85,6 +85,7 @@ async fn migrate(options: &MigrateOptions) -> Result<()> {
     if options.cancel {
         return cancel::run(member, directory).await;
     }
+
     let with_plan = |plan| Move {
         options,
         member,
@@ -92,6 +93,7 @@ async fn migrate(options: &MigrateOptions) -> Result<()> {
         plan,
         translates_hash: true.into(),
     };
+
     if let Some((plan, phase)) = directory.progress()? {
         ensure!(
             !options.check,
@@ -103,6 +105,7 @@ async fn migrate(options: &MigrateOptions) -> Result<()> {
         }
     }
     directory.check_absent()?;
+
     let status = member.status().await?;
     ensure!(
         !["3.0.", "3.1.", "3.2.", "3.3.", "3.4."]
@@ -112,11 +115,13 @@ async fn migrate(options: &MigrateOptions) -> Result<()> {
         status.version
     );
     status.check_alarms()?;
+
     let mut new = with_plan(member.plan().await?);
     ensure!(
         status.copy_of(new.plan.machine).is_none(),
         "a move with another --data-dir has copied this member: name that directory"
     );
+
     if let Some(other) = reservation::other_move(&member.endpoint, &directory.data) {
         ensure!(
             status.marks.is_empty(),
@@ -124,14 +129,17 @@ async fn migrate(options: &MigrateOptions) -> Result<()> {
             other.display()
         );
     }
+
     if !options.check {
         new.plan.origin = Some(Origin::read(member, options.etcdutl.is_some()).await?);
         directory.reserve(&new.plan, Phase::Started)?;
     }
+
     // If an earlier command has stopped the writes, a rehearsal would make the pause longer.
     if options.check || status.marks.is_empty() {
         new.rehearse().await?;
     }
+
     match options.check {
         true => Ok(()),
         false => new.begin().await,

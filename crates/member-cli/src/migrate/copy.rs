@@ -56,6 +56,7 @@ pub(super) async fn compare(directory: &Directory, expected: HashKvResponse) -> 
         directory.copy(),
         expected.header.unwrap_or_default().revision,
     );
+
     let compacted = expected.compact_revision.max(0);
     let hashed = spawn_blocking(move || {
         let store = Store::open(open_engine(&copy, Duration::ZERO)?, Options::default())?;
@@ -68,6 +69,7 @@ pub(super) async fn compare(directory: &Directory, expected: HashKvResponse) -> 
             reader.hash_kv(if is_current { 0 } else { revision })?.hash,
         ))
     });
+
     match hashed.await?.context("cannot hash the copy")? {
         Some(hash) if hash != expected.hash => bail!(
             "the copy has the hash {hash} at revision {revision}, but the member has {}",
@@ -87,6 +89,7 @@ async fn restore_for_catena(plan: &Plan, snapshot: &Path, copy: &Path) -> Result
         peer_urls: peer.peer_urls.clone(),
         ..Default::default()
     };
+
     let target = Restore {
         data_dir: copy.to_owned(),
         wal_dir: None,
@@ -105,6 +108,7 @@ async fn restore_for_etcd(etcdutl: &Path, plan: &Plan, snapshot: &Path, copy: &P
         let snapshot = snapshot.to_owned();
         spawn_blocking(move || relabel::for_etcd_3_6(&snapshot)).await??;
     }
+
     let own = plan.own();
     let mut command = Command::new(etcdutl);
     command
@@ -116,6 +120,7 @@ async fn restore_for_etcd(etcdutl: &Path, plan: &Plan, snapshot: &Path, copy: &P
         .arg(format!("--initial-cluster={}", plan.initial_cluster()))
         .arg(format!("--initial-cluster-token={}", plan.token()))
         .args(["--initial-advertise-peer-urls", &own.peer_urls.join(",")]);
+
     output_of(&mut command).await?;
     ensure!(
         copy.join("member/snap/db").exists(),

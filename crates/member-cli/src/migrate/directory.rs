@@ -72,6 +72,7 @@ impl Directory {
                 data.display()
             );
         };
+
         let work = work_dir(&data);
         let lock = private::create_dir_all(&work)
             .and_then(|()| SystemDisk.sync_dir(parent))
@@ -84,6 +85,7 @@ impl Directory {
             ),
             locked => locked.with_context(|| format!("cannot lock {}", work.display()))?,
         }
+
         Ok(Self {
             parent: parent.to_owned(),
             data,
@@ -122,12 +124,14 @@ impl Directory {
         let Some(origin) = &plan.origin else {
             return Ok(());
         };
+
         let admit = match phase {
             Phase::Released(..) => return Ok(()),
             _ if origin.is_catena => Admit::Member(plan.own().id),
             Phase::Copied(copy) => copy.incarnation.map_or(Admit::Nothing, Admit::Incarnation),
             Phase::Started | Phase::Cancelled => Admit::Nothing,
         };
+
         let mut urls = plan.own().peer_urls;
         urls.extend_from_slice(&plan.client_urls);
         urls.push(origin.endpoint.clone());

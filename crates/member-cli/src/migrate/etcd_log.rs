@@ -81,12 +81,14 @@ pub(super) fn has_changes_after(dir: &Path, member_id: u64, index: u64) -> Resul
                 }
             }
         }
+
         ensure!(
             last >= index,
             "it lacks entry {index}, so the member does not use this directory"
         );
         Ok(has_changes)
     };
+
     read().with_context(|| {
         format!(
             "cannot read etcd's log in --etcd-data-dir {}",

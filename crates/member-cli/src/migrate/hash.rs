@@ -29,6 +29,7 @@ pub(super) fn translate(file: Arc<dyn File>, hashed: &HashKvResponse) -> Result<
     if !is_bumped {
         return Ok(None);
     }
+
     let of_etcd = hash(snapshot, hashed, |_| true)?;
     let of_catena = hash(snapshot, hashed, |key| !key.is_empty())?;
     Ok(Some(match hashed.hash {
@@ -65,6 +66,7 @@ fn hash(snapshot: &Reader, hashed: &HashKvResponse, includes: fn(&[u8]) -> bool)
         }
     })?;
     keys.retain(|key, _| includes(key));
+
     let is_empty = !keys.values().any(|history| history.is_live);
     let mut sum = crc32c(b"key");
     scan(snapshot, last, |record| {

@@ -138,6 +138,7 @@ impl Member {
             .call(Retry::Always, request, |channel, request| async move {
                 AuthClient::new(channel).role_delete(request).await
             });
+
         match limited(call).await {
             Err(error) if error.is(errors::CORRUPT) => Ok(()),
             Err(error) if !error.is(errors::ROLE_NOT_FOUND) => {
@@ -194,6 +195,7 @@ impl Member {
             .call(Retry::Always, request, |channel, request| async move {
                 MaintenanceClient::new(channel).snapshot(request).await
             });
+
         let mut parts = call.await.context("cannot get a snapshot")?;
         loop {
             let part = parts.message().await.map_err(Error::from);

@@ -38,10 +38,12 @@ impl Plan {
         let (mut members, mut names) = (Vec::new(), BTreeSet::new());
         let mut client_urls = Vec::new();
         list.members.sort_by_key(|member| member.id);
+
         for member in list.members {
             if member.id == header.member_id {
                 client_urls = member.client_urls;
             }
+
             let (id, mut name, mut peer_urls) = (member.id, member.name, member.peer_urls);
             ensure!(
                 !name.is_empty(),
@@ -51,10 +53,12 @@ impl Plan {
                 !member.is_learner,
                 "member {name} is a learner: promote it or remove it"
             );
+
             // A restore needs distinct names. Each member publishes its own when it starts.
             if !names.insert(name.clone()) {
                 name = format!("{name}-{id:x}");
             }
+
             peer_urls.sort_unstable();
             members.push(Peer {
                 id,
@@ -62,8 +66,10 @@ impl Plan {
                 peer_urls,
             });
         }
+
         members.sort_by(|a, b| a.name.cmp(&b.name));
         ensure!(members.len() <= 255, "the cluster has too many members");
+
         let mut machines = (0..=u8::MAX).zip(&members);
         let own = machines.find(|(_, peer)| peer.id == header.member_id);
         let (machine, _) = own.context("the member at --endpoints is not in its own cluster")?;

@@ -64,6 +64,7 @@ mod tests {
             Change::Put(bucket, key.to_owned().into(), value.into())
         };
         let keys = (0..5000).map(|n| put(Bucket::Key, &format!("{n:0200}"), "3.7.0"));
+
         let others = [
             put(Bucket::Cluster, "clusterVersion", version),
             put(Bucket::Meta, "storageVersion", version),
@@ -72,6 +73,7 @@ mod tests {
         engine
             .write(&keys.chain(others).collect::<Vec<_>>())
             .unwrap();
+
         let view: Arc<dyn View> = engine.view().unwrap().into();
         let mut file = fs::File::create(path).unwrap();
         Writer::new(view).unwrap().write_to(&mut file).unwrap();

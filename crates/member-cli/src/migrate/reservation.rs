@@ -142,6 +142,7 @@ pub(super) fn reserve(data_dir: &Path, urls: Vec<String>, admit: Admit) -> Resul
         admit,
         network: Network::current(),
     })?;
+
     let id = checksum(data_dir.as_os_str().as_encoded_bytes());
     let name = format!("{FILE_PREFIX}{id:08x}.json");
     let [first, others @ ..] = PLACES.map(|place| write(Path::new(place), &name, &bytes));
@@ -203,6 +204,7 @@ pub(crate) fn check_start(
         &tls.urls.listen_client_http,
         &tls.urls.listen_peer,
     ];
+
     let found = find(&addresses.concat());
     let is_admitted = identity.is_some_and(|own| found.iter().any(|(_, it)| it.admits(own)));
     let own = server.data_dir.display();
@@ -213,6 +215,7 @@ pub(crate) fn check_start(
             Admit::Incarnation(_) => format!("start it with --data-dir {copy}"),
             Admit::Member(_) => "start it with the --data-dir that it had before".to_owned(),
         };
+
         let files: Vec<_> = found.iter().map(|it| it.0.to_string_lossy()).collect();
         return Err(format!(
             "`{PROGRAM} migrate --data-dir {copy}` has reserved the addresses of this member, and {own} \
@@ -221,6 +224,7 @@ pub(crate) fn check_start(
             files.join(" ")
         ));
     }
+
     // A cancelled move has no reservation, but the unit of the new member still names the copy.
     let work = work_dir(&server.data_dir);
     if identity.is_none() && server.initial_state == InitialState::New && work.exists() {

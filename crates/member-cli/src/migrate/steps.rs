@@ -74,9 +74,11 @@ impl Move<'_> {
             self.member.hash(0).await?,
         );
         self.has_changes_after(applied).await?;
+
         let start = Instant::now();
         let snapshot = self.create_copy().await?;
         hashed.hash = self.expected_hash(snapshot, hashed).await?;
+
         let took = start.elapsed();
         let status = self.member.status().await?;
         quota::check(
@@ -84,6 +86,7 @@ impl Move<'_> {
             self.options.quota_backend_bytes,
             &status,
         )?;
+
         // etcdutl 3.5 cannot hash a directory.
         if self.options.etcdutl.is_none() {
             copy::compare(self.directory, hashed).await?;
@@ -133,6 +136,7 @@ impl Move<'_> {
             Ok(original) => original,
             Err(error) => return Err(self.withdraw(error).await),
         };
+
         let switched = async {
             self.switch(&original.contents).await?;
             self.finish(original).await
@@ -218,11 +222,13 @@ impl Move<'_> {
         if self.options.etcdutl.is_some() {
             self.member.check_auth_is_frozen().await?;
         }
+
         // etcd's alarm does not stop changes of users, roles and members.
         let auth = self.member.auth().await?;
         let ((mut contents, hashed), snapshot) =
             tokio::try_join!(self.member.contents_and_hash(), self.create_copy())?;
         contents.hash = self.expected_hash(snapshot, hashed).await?;
+
         let log_index = self.member.status().await?.applied;
         ensure!(self.member.auth().await? == auth, AUTH_CHANGED);
         ensure!(
@@ -230,6 +236,7 @@ impl Move<'_> {
             "the members have changed during the move"
         );
         self.directory.check_absent()?;
+
         let original = Original {
             contents,
             log_index,
@@ -238,9 +245,11 @@ impl Move<'_> {
                 None => copy::incarnation(self.directory)?,
             },
         };
+
         self.directory.save(&self.plan, Phase::Copied(original))?;
         self.directory.install()?;
         self.check_frozen(&self.member.status().await?)?;
+
         let (machine, checksum) = (self.plan.machine, self.plan.checksum(&contents));
         self.member
             .raise(Mark::Copied { machine, checksum })
@@ -261,9 +270,11 @@ impl Move<'_> {
                     break;
                 }
                 self.check_frozen(&status)?;
+
                 let differs = |machine| status.copy_of(machine).is_some_and(|it| it != checksum);
                 let others = self.plan.names(differs);
                 ensure!(others.is_empty(), "the data differs from that of {others}");
+
                 if waiting.is_over(self.plan.names(|machine| status.copy_of(machine).is_none())) {
                     break;
                 }
@@ -302,6 +313,7 @@ impl Move<'_> {
                 }
                 None => {}
             }
+
             let exit = child.as_mut().map(Child::try_wait).transpose()?.flatten();
             if let Some(exit) = exit.filter(|exit| !exit.success()) {
                 bail!("the command of --switch failed ({exit}); {UNFINISHED}");
@@ -324,6 +336,7 @@ impl Move<'_> {
             "{} is missing: run the same command with --cancel",
             data.display()
         );
+
         let Some(command) = &self.options.switch else {
             let (old, new) = match self.options.etcdutl {
                 Some(_) => ("Catena", "etcd with --initial-cluster-state existing and"),
@@ -335,6 +348,7 @@ impl Move<'_> {
             ));
             return Ok(None);
         };
+
         print("running the command of --switch, and waiting for the new member");
         let child = Command::new("sh").args(["-c", command]).spawn();
         Ok(Some(child.context("cannot run sh").context(UNFINISHED)?))
@@ -350,23 +364,27 @@ impl Move<'_> {
                 self.member.status().await?.member_id,
             ))
         };
+
         let (found, id) = until_answered(ask).await?;
         ensure!(
             !self.plan.is_old(id),
             "the old member runs again; {UNFINISHED}"
         );
         ensure!(id == self.plan.new_id(&self.plan.own()), WRONG_STORE);
+
         // The new member has the address of the old one, so the old log is complete.
         let has_changes = self.has_changes_after(original.log_index).await;
         if has_changes.context(UNFINISHED)? {
             return self
                 .refuse_copy("etcd was asked to change users, roles or members after the copy");
         }
+
         ensure!(
             found == contents,
             "the new member has {found}, but the old one had {contents}: check its --data-dir and \
              run the same command again, or add --cancel to it"
         );
+
         print("the new member has the same data");
         self.directory
             .save(&self.plan, Phase::Released(contents, id))?;
@@ -387,6 +405,7 @@ impl Move<'_> {
             };
             until_answered(clear).await?;
         }
+
         let mut waiting = Waiting::new(&format!("`{PROGRAM} migrate` to accept"));
         loop {
             let marks = until_answered(async || self.new_status(id).await)
@@ -398,6 +417,7 @@ impl Move<'_> {
             }
             sleep(POLL_PAUSE).await;
         }
+
         reservation::release(&self.directory.data);
         until_answered(async || self.member.check_writes().await).await?;
         print("the move is complete, and the cluster accepts writes");

@@ -83,6 +83,7 @@ impl Cluster {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let mut peer_urls = seat.peer_urls.clone();
         peer_urls.sort_unstable();
+
         loop {
             let members = self.members().await?;
             if let Some(added) = members.iter().find(|member| member.peer_urls == peer_urls) {
@@ -93,6 +94,7 @@ impl Cluster {
                 );
                 return Ok(added.id);
             }
+
             let request = pb::MemberAddRequest {
                 peer_urls: peer_urls.clone(),
                 is_learner: seat.is_learner,
@@ -102,6 +104,7 @@ impl Cluster {
                 .call(Retry::IfUnsent, request, |channel, request| async move {
                     ClusterClient::new(channel).member_add(request).await
                 });
+
             match added.await {
                 Ok(added) => return Ok(added.member.context("the response has no member")?.id),
                 Err(error) => {

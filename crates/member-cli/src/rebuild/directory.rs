@@ -50,6 +50,7 @@ impl Directory {
         if !path.join("member").exists() && path.join(STAGING).exists() {
             promote_staging(path).with_context(|| format!("cannot change {}", path.display()))?;
         }
+
         let identity = match identity::read(&SystemDisk, path) {
             Err(error) if error.remedy() == Remedy::Replace => None,
             identity => identity?,
@@ -60,6 +61,7 @@ impl Directory {
              its data or its identity file, add its --peer-urls, and its --wal-dir if it has one",
             path.display()
         );
+
         let wal_dir = match &identity {
             Some(identity) => wal_dir::find(&SystemDisk, path, identity)?,
             None => None,
@@ -122,6 +124,7 @@ impl Directory {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             opened => opened.with_context(failed)?,
         };
+
         let deadline = Instant::now() + EXIT_TIMEOUT;
         let mut has_waited = false;
         loop {
@@ -164,6 +167,7 @@ impl Directory {
                 chown(path, Some(owner.uid()), Some(owner.gid()))?;
             }
         }
+
         let move_log = |dir: &Path| move_log_aside(dir, "damaged");
         let old_log = self.wal_dir.as_deref().map(move_log).transpose()?;
         let aside = unused_path(&self.path, "member.damaged");

@@ -51,6 +51,7 @@ pub async fn advice_for(
     if let Some(wal_dir) = wal_dir {
         dir = format!("{dir} {}", shell_quoted(wal_dir));
     }
+
     Some(match remedy {
         Remedy::SEE_MESSAGE => return None,
         Remedy::Replace => replace(config, tls, wal_dir).await,
@@ -102,6 +103,7 @@ async fn replace(config: &ServerConfig, tls: &TlsFlags, wal_dir: Option<&Path>) 
             restore(config, wal_dir)
         );
     }
+
     match transport::discover(
         &others,
         &config.advertise_peer,
@@ -141,6 +143,7 @@ fn rejoin(config: &ServerConfig, wal_dir: Option<&Path>, cluster: &ClusterInfo) 
             this member to it without its data (docs/store/recovery.md)"
             .to_owned();
     }
+
     let certificates = match endpoints.iter().any(|url| url.starts_with("https:")) {
         true => {
             "; in a cluster from catena cluster init, use catena cluster replace instead; for \
@@ -148,6 +151,7 @@ fn rejoin(config: &ServerConfig, wal_dir: Option<&Path>, cluster: &ClusterInfo) 
         }
         false => "",
     };
+
     let peer_urls = own.map_or(&config.advertise_peer, |own| &own.peer_urls);
     format!(
         "{REJOIN_ADVICE}`{}{} --peer-urls {} --endpoints {}`, then start this member as \
@@ -196,6 +200,7 @@ fn restore(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
         aside =
             format!("`mkdir {old}`, `find {dir} -maxdepth 1 -type f -exec mv -t {old} {{}} +`, ");
     }
+
     if config.data_dir.exists() {
         aside = format!("{aside}`{}`, ", rename_command(&config.data_dir));
     }
@@ -213,6 +218,7 @@ fn import_from_etcd(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
     let wal_dir = wal_dir.map(|dir| with_suffix(dir, ".catena"));
     let wal_flag = |dir| format!(" and `--wal-dir={}`", shell_quoted(dir));
     let wal_flag = wal_dir.as_ref().map(wal_flag).unwrap_or_default();
+
     let same_file = match peers_of_others(config).is_empty() {
         true => "",
         false => ", with the same file on all members",
@@ -241,6 +247,7 @@ fn restore_command(
         name => format!("{name}={url}"),
     };
     let cluster: Vec<String> = pairs.map(pair).collect();
+
     let engine = match config.engine {
         Engine::Sled => " --storage-engine sled",
         Engine::Redb | Engine::Memory => "",
@@ -371,6 +378,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut config = config("a=http://a:1");
         config.data_dir = dir.path().join("d");
+
         let remedy = Remedy::OtherDirectory;
         let text = advice_for(remedy, &config, &TlsFlags::default(), None)
             .await
@@ -378,6 +386,7 @@ mod tests {
         assert!(!text.contains("catena restore"), "{text}");
         fs::create_dir_all(config.data_dir.join("member/snap")).unwrap();
         fs::write(config.data_dir.join(ETCD_DATABASE), "bbolt").unwrap();
+
         let text = advice_for(remedy, &config, &TlsFlags::default(), None)
             .await
             .unwrap();
@@ -412,6 +421,7 @@ mod tests {
             members: vec![member(0xa, "a"), member(0xb, "b"), member(0xc, "c")],
             initialized: BTreeSet::new(),
         };
+
         let config = config("a=http://a:1,b=http://b:1");
         let text = rejoin(&config, Some(Path::new("/log")), &cluster);
         let command = "`catena rebuild --data-dir '/no where/a.etcd/' --wal-dir /log --peer-urls http://a:1 \

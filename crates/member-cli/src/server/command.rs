@@ -87,6 +87,7 @@ async fn run_until_stopped(mut settings: ServerSettings) -> ExitCode {
         error!(error, "failed to start");
         return ExitCode::FAILURE;
     }
+
     let (config, tls) = (settings.server.clone(), settings.tls.clone());
     let wal_dir = settings.options.recovery.wal_dir.clone();
     let healer = Healer::of(&settings);
@@ -136,6 +137,7 @@ async fn serve(settings: ServerSettings) -> Result<StopReason, StartFailure> {
         // written during the start survive as they would survive a kill.
         request = requests.next() => exit_during_start(request),
     };
+
     let request = tokio::select! {
         () = member.ready() => {
             notify::send_state(notify::READY);
@@ -144,6 +146,7 @@ async fn serve(settings: ServerSettings) -> Result<StopReason, StartFailure> {
         request = requests.next() => Some(request),
         reason = member.stopped() => return Ok(close_stopped(member, reason).await),
     };
+
     if let Some(request) = request {
         stop(member, request, requests).await;
     }

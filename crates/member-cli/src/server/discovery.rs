@@ -48,9 +48,11 @@ pub async fn discover_members(settings: &mut ServerSettings) -> Result<(), Strin
             .await
             .map_err(|error| format!("{error:#}"));
     }
+
     let Some(discovery) = settings.discovery.clone() else {
         return Ok(());
     };
+
     let config = &mut settings.server;
     let identity = identity::read(Runtime::system().disk.as_ref(), &config.data_dir);
     // The start reports an identity that cannot be read.
@@ -59,11 +61,13 @@ pub async fn discover_members(settings: &mut ServerSettings) -> Result<(), Strin
     let (sender, receiver) = oneshot::channel();
     // Not a blocking task, because the runtime would wait for it at its end.
     std::thread::spawn(move || sender.send(discovery.find_peers(&advertised)));
+
     let limit = if is_new {
         Duration::MAX
     } else {
         RESTART_TIMEOUT
     };
+
     let found = timeout(limit, receiver).await.ok().and_then(Result::ok);
     match found.unwrap_or_else(|| Err("DNS does not answer".to_owned())) {
         Ok(Peers { all, own }) => {
@@ -103,6 +107,7 @@ fn select_peers(all: Vec<String>, advertised: &[String]) -> Result<Peers, String
             all.join(",")
         ));
     }
+
     let mut own: Vec<&String> = all.iter().filter(|url| advertised.contains(url)).collect();
     if own.is_empty() {
         let addresses: BTreeSet<_> = advertised.iter().flat_map(|url| resolve(url)).collect();
@@ -111,6 +116,7 @@ fn select_peers(all: Vec<String>, advertised: &[String]) -> Result<Peers, String
                 .filter(|url| !resolve(url).is_disjoint(&addresses)),
         );
     }
+
     let [own] = own[..] else {
         return Err(format!(
             "cannot find local etcd member in SRV records: exactly one of {} must have the scheme, the address and the port of --initial-advertise-peer-urls={}",

@@ -77,6 +77,7 @@ fn check_advertised_urls(config: &ServerConfig, own: &BTreeSet<String>) -> Resul
     if *own == advertised || resolve(own).is_some_and(|own| resolve(&advertised) == Some(own)) {
         return Ok(());
     }
+
     let name = &config.name;
     let format_urls = |urls: Vec<&String>| {
         let urls: Vec<String> = urls
@@ -85,6 +86,7 @@ fn check_advertised_urls(config: &ServerConfig, own: &BTreeSet<String>) -> Resul
             .collect();
         urls.join(",")
     };
+
     let all: Vec<&str> = advertised.iter().map(String::as_str).collect();
     let missing: Vec<&String> = own.difference(&advertised).collect();
     if !missing.is_empty() {
@@ -94,6 +96,7 @@ fn check_advertised_urls(config: &ServerConfig, own: &BTreeSet<String>) -> Resul
             all.join(",")
         ));
     }
+
     let extra: Vec<&str> = advertised.difference(own).map(String::as_str).collect();
     Err(format!(
         "--initial-advertise-peer-urls has {} but missing from --initial-cluster={}",
@@ -123,6 +126,7 @@ pub(crate) fn warn_about_unknown_files(data_dir: &Path) {
     let Ok(entries) = std::fs::read_dir(data_dir) else {
         return;
     };
+
     for entry in entries.flatten().filter(|entry| {
         ["member", auto_tls::DIRECTORY, crate::heal::HISTORY]
             .iter()

@@ -58,6 +58,7 @@ impl LockOut {
                 return;
             }
         }
+
         let write = move || replace_file(&SystemDisk, &self.record, self.key.as_bytes());
         if let Ok(Err(error)) = spawn_blocking(write).await {
             tracing::warn!(%error, "cannot record the lock-out");

@@ -55,6 +55,7 @@ impl OpenPorts {
                 "the peer port has no authentication: whoever reaches it can read and change all data"
             );
         }
+
         if let Some(addresses) = self.clients {
             member.if_unauthenticated(Box::new(move || {
                 tracing::warn!(

@@ -36,6 +36,7 @@ impl Renewal {
             "{} has expired, so the others refuse this machine: check its clock, or run `catena cluster renew`, and copy the new file here",
             path.display()
         );
+
         tls.client.track(peers.clone());
         tls.peer.track(peers.clone());
         Ok(Self {
@@ -55,6 +56,7 @@ impl Renewal {
         } = self;
         member.run_in_background("renewal", Box::pin(keeper.run(member.kv())));
         member.run_in_background("lock-out", Box::pin(lock_out.watch(member.node().clone())));
+
         member.add_metrics(Box::new(move |text| {
             let seen = peers.expiries(now() - EXPIRED_SECS_MAX);
             let clients = seen.iter().filter(|(name, _)| *name != own_name);

@@ -46,6 +46,7 @@ impl From<anyhow::Error> for StartFailure {
 pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
     let (mut open_ports, healer) = (OpenPorts::of(&settings), Healer::of(&settings));
     check_data_dir(&settings)?;
+
     let root_password = settings
         .root_password_file
         .as_deref()
@@ -53,8 +54,10 @@ pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
         .transpose()?;
     let (config, mut options) = (settings.server, settings.options);
     options.tls = settings.tls.open(&config.data_dir)?;
+
     // Only now is it certain that the settings have paths, and not the text of a key.
     settings.tls.log(&config);
+
     let renewal = settings
         .renewals_file
         .map(|file| Renewal::open(&file, &config.data_dir, &options.tls))
@@ -62,6 +65,7 @@ pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
     if let Some(healer) = &healer {
         Box::pin(healer.prepare(&options)).await?;
     }
+
     let check_expiry = expiry::warn_periodically(options.tls.clone());
     let mut member = match Member::start_with(config, options, Runtime::system()).await {
         Ok(member) => member,
@@ -78,9 +82,11 @@ pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
             return Err(StartFailure { cause, remedy });
         }
     };
+
     if root_password.is_some() {
         open_ports.clients = None;
     }
+
     open_ports.warn(&mut member);
     if let Some(healer) = healer {
         healer.attach(&mut member);
@@ -91,6 +97,7 @@ pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
     if let Some(password) = root_password {
         member.enable_auth(Some(password));
     }
+
     if settings.tls.is_used() {
         member.run_in_background("check-expiry", Box::pin(check_expiry));
     }
@@ -107,6 +114,7 @@ pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
 fn check_data_dir(settings: &ServerSettings) -> Result<(), StartFailure> {
     let config = &settings.server;
     warn_about_unknown_files(&config.data_dir);
+
     let identity = match identity::read(&SystemDisk, &config.data_dir) {
         Ok(identity) => identity,
         Err(error) if error.remedy() == Remedy::Replace && settings.marker.is_some() => None,
@@ -117,6 +125,7 @@ fn check_data_dir(settings: &ServerSettings) -> Result<(), StartFailure> {
             });
         }
     };
+
     crate::migrate::check_start(settings, identity)?;
     let data_dir = config.data_dir.display();
     match identity {

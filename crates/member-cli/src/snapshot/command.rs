@@ -112,9 +112,11 @@ pub fn etcdutl(arguments: &[String]) -> ExitCode {
             };
         }
     };
+
     let Err(error) = run(etcdutl) else {
         return ExitCode::SUCCESS;
     };
+
     crate::print_to_stderr(format_args!("Error: {error:#}"));
     if error.is::<restore::BadArguments>() {
         ExitCode::from(EXIT_BAD_ARGUMENTS)

@@ -29,6 +29,7 @@ pub(crate) fn open_engine(data_dir: &Path, timeout: Duration) -> Result<Arc<dyn 
             data_dir.display()
         );
     };
+
     let start = Instant::now();
     loop {
         match backend::open(engine, &disk, &dir) {

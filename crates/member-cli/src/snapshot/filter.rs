@@ -38,6 +38,7 @@ pub(super) fn write(
             leases.insert(lease);
         }
     })?;
+
     // The last version of a key decides.
     let mut keys = HashSet::new();
     scan_keys(&file, |key, lease| {
@@ -47,6 +48,7 @@ pub(super) fn write(
             keys.remove(&*key);
         }
     })?;
+
     let mut output = BufWriter::new(private::create_file(path)?);
     Writer::new(Filtered {
         file,
@@ -128,11 +130,13 @@ impl Source for Filtered {
                 }
                 _ => false,
             };
+
             match is_discarded {
                 true => Visit::Continue,
                 false => visit(key, value),
             }
         };
+
         let name = bucket.name().as_bytes();
         let scanned = self.file.scan_from(name, from, &mut filter);
         scanned.map_err(|error| Fatal::Engine(error.to_string()))

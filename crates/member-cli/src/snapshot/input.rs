@@ -25,6 +25,7 @@ pub(super) fn open(path: &Path, digest: DigestCheck) -> Result<Reader> {
         !path.is_dir(),
         "{name} is a directory: give a snapshot, or the file member/snap/db.redb of a stopped member"
     );
+
     if !is_engine_file(path) {
         return Ok(Reader::open(open_file(path)?, digest)?);
     }
@@ -32,11 +33,13 @@ pub(super) fn open(path: &Path, digest: DigestCheck) -> Result<Reader> {
         digest == DigestCheck::Skipped,
         "{name} is a member's database file, which has no hash: add --skip-hash-check"
     );
+
     let file = File::open(path)?;
     ensure!(
         !matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)),
         "{name} belongs to a running member, and lacks its last writes: use `etcdctl snapshot save`"
     );
+
     let scratch = tempfile::tempdir().context("cannot create a directory in TMPDIR")?;
     let failed = || format!("cannot convert {name} in {}", scratch.path().display());
     convert(file, scratch.path()).with_context(failed)

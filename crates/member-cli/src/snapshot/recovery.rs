@@ -59,6 +59,7 @@ pub fn lock_member(member: &ServerSettings) -> Result<Option<File>> {
     if member.server.data_dir.exists() {
         crate::heal::lock(&member.server.data_dir)?;
     }
+
     let dir = member.options.recovery.wal_dir.clone();
     let dir = dir.unwrap_or_else(|| member.server.data_dir.join("member/wal"));
     let path = dir.join(LOCK);
@@ -92,6 +93,7 @@ impl Recovery {
         let target = new_member(&config, config.data_dir.join(STAGING).join("data"));
         let revision_bump = REVISION_BUMP * i64::from(attempt);
         let first_revision = revision.saturating_add(revision_bump);
+
         let text = fs::read_to_string(config.data_dir.join(FIRST_REVISION));
         if let Some(earlier) = text.ok().and_then(|it| it.trim().parse::<i64>().ok()) {
             let needed = Self::attempt_after(earlier, revision);
@@ -102,6 +104,7 @@ impl Recovery {
                  the machines runs with the right backup, replace this member instead"
             );
         }
+
         Ok(Self {
             target: Restore {
                 wal_dir: member.options.recovery.wal_dir.clone(),
@@ -148,6 +151,7 @@ impl Recovery {
             fs::remove_dir_all(&staging)?;
         }
         create_with_owner_of_parent(&std::path::absolute(&staging)?)?;
+
         let filtered = staging.join("snapshot.db");
         let source = open(snapshot)?;
         let disables_auth = self.is_trial && filter::needs_certificates(&source)?;
@@ -158,6 +162,7 @@ impl Recovery {
             );
         }
         filter::write(source, discard, disables_auth, &filtered)?;
+
         let mut old = Vec::new();
         if let Some(log_dir) = &log_dir {
             create_with_owner_of_parent(&std::path::absolute(log_dir)?)?;
@@ -165,13 +170,16 @@ impl Recovery {
                 old.push(move_log_aside(log_dir, "before-restore")?);
             }
         }
+
         // A separate directory has the same lock for the new log.
         let _lock = lock.filter(|_| log_dir.is_none());
         restore(&Runtime::system(), self.target, open(&filtered)?).await?;
         fs::write(staged.join(FIRST_REVISION), self.first_revision.to_string())?;
+
         for dir in [&staging].into_iter().chain(&log_dir) {
             give_files_to_owner(dir)?;
         }
+
         let member = dir.join("member");
         if member.exists() {
             let aside = unused_path(dir, "member.before-restore");

@@ -82,16 +82,19 @@ pub(super) async fn run(options: &RestoreOptions) -> Result<()> {
         // etcdutl's text, which calls the flag --revision-bump.
         return Err(BadArguments("--mark-compacted required if --revision-bump > 0").into());
     }
+
     let data_dir = options.data_dir.clone();
     let data_dir = data_dir.unwrap_or_else(|| PathBuf::from(format!("{}.etcd", options.name)));
     let target = target(options, data_dir.clone()).map_err(|error| anyhow!(error))?;
     let (path, dir) = (options.file.display(), data_dir.display());
     info!(%path, data_dir = %dir, "restoring snapshot");
+
     let digest = match options.skip_hash_check {
         true => DigestCheck::Skipped,
         false => DigestCheck::Required,
     };
     let file = input::open(&options.file, digest)?;
+
     for member in &target.members {
         info!(
             cluster_id = format!("{:x}", target.cluster_id),
@@ -100,6 +103,7 @@ pub(super) async fn run(options: &RestoreOptions) -> Result<()> {
             "added member"
         );
     }
+
     let runtime = Runtime::system();
     restore(&runtime, target, file).await?;
     info!(%path, data_dir = %dir, "restored snapshot");
@@ -110,10 +114,12 @@ pub(super) async fn run(options: &RestoreOptions) -> Result<()> {
 fn target(options: &RestoreOptions, data_dir: PathBuf) -> Result<Restore, String> {
     let mut config = ServerConfig::new(options.name.clone(), Path::new("unused"));
     config.initial_cluster = config::parse_initial_cluster(&options.initial_cluster);
+
     let advertised = options.initial_advertise_peer_urls.split(',');
     config.advertise_peer = advertised.map(|url| url.trim().to_owned()).collect();
     config.token.clone_from(&options.initial_cluster_token);
     config.engine = Engine::from_name(&options.storage_engine).unwrap_or_default();
+
     Ok(Restore {
         wal_dir: options
             .wal_dir
@@ -132,8 +138,10 @@ pub(super) fn new_member(config: &ServerConfig, data_dir: PathBuf) -> Result<Res
     for (name, url) in &config.initial_cluster {
         urls.entry(name).or_default().push(url.trim().to_owned());
     }
+
     // Each member is restored by itself, and all must have the same state.
     urls.values_mut().for_each(|urls| urls.sort_unstable());
+
     let members: Vec<Member> = urls
         .into_iter()
         .map(|(name, peer_urls)| Member {
@@ -143,6 +151,7 @@ pub(super) fn new_member(config: &ServerConfig, data_dir: PathBuf) -> Result<Res
             ..Member::default()
         })
         .collect();
+
     let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
     let own = members.iter().find(|member| member.name == config.name);
     Ok(Restore {

@@ -72,6 +72,7 @@ mod tests {
             printed(Format::Fields),
             "\"Hash\" : 970243760\n\"Revision\" : 6\n\"Keys\" : 3\n\"Size\" : 20480\n\"Version\" : 3.7.0"
         );
+
         assert_eq!(
             printed(Format::Table),
             "┌──────────┬──────────┬────────────┬────────────┬─────────┐\n\

@@ -72,6 +72,7 @@ pub(super) fn grpc(instance: &Instance, credentials: &Credentials, relay: Socket
 pub(super) fn envoy(instance: &Instance, options: &EnvoyOptions, relay: SocketAddr) -> Value {
     let mut node = node(instance);
     node["metadata"] = json!({ "listen": options.listen.to_string(), "calls": options.calls });
+
     // After a timeout, Envoy would start with only a part of its configuration.
     let ads = json!({ "ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "0s" });
     json!({
@@ -122,9 +123,11 @@ fn local_cluster(options: &EnvoyOptions) -> Value {
             "common_http_protocol_options": { "idle_timeout": "1s" },
         }),
     };
+
     let common = &mut protocol["common_http_protocol_options"];
     common["max_headers_count"] = RESPONSE_HEADERS_MAX.into();
     common["max_response_headers_kb"] = RESPONSE_HEADERS_KIB_MAX.into();
+
     let mut cluster = cluster(LOCAL_CLUSTER, options.local, protocol);
     cluster["circuit_breakers"] = json!({ "thresholds": [{
         "max_connections": CONNECTIONS_MAX,

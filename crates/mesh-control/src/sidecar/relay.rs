@@ -19,6 +19,7 @@ pub(super) async fn run(listener: TcpListener, member: Arc<Member>) {
             local.set_nodelay(true)?;
             anyhow::Ok((local, member.connect().await?))
         };
+
         match connect.await {
             Ok((mut local, mut remote)) => {
                 logged.clear();
@@ -35,6 +36,7 @@ pub(super) async fn run(listener: TcpListener, member: Arc<Member>) {
                 sleep(PAUSE_AFTER_ERROR).await;
             }
         }
+
         while connections.try_join_next().is_some() {}
     }
 }

@@ -61,16 +61,19 @@ impl Sidecar {
             member.service,
             instance.service
         );
+
         let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await?;
         let (relay, credentials) = (listener.local_addr()?, &member.credentials);
         let envoy = envoy.map(choose_ports).transpose()?;
         let grpc = bootstrap::grpc(instance, credentials, relay);
         credentials.replace(GRPC_FILE, &format!("{grpc:#}"))?;
+
         let files = [
             ("GRPC_XDS_BOOTSTRAP", GRPC_FILE),
             ("MESH_IDENTITY_FILE", IDENTITY_FILE),
             ("MESH_AUTHORITY_FILE", AUTHORITY_FILE),
         ];
+
         let path = |file| credentials.path(file).display().to_string();
         let mut sidecar = Self {
             variables: files
@@ -80,6 +83,7 @@ impl Sidecar {
             _relay: AbortOnDropHandle::new(spawn(relay::run(listener, member.clone()))),
             member: member.clone(),
         };
+
         credentials.issued().await;
         if let Some(options) = envoy {
             sidecar.start_envoy(instance, &options, relay).await?;
@@ -96,6 +100,7 @@ impl Sidecar {
         let credentials = &self.member.credentials;
         let bootstrap = bootstrap::envoy(instance, options, relay);
         credentials.replace(ENVOY_FILE, &format!("{bootstrap:#}"))?;
+
         let mut command = Command::new(&options.program);
         command
             .current_dir(credentials.directory())
@@ -103,12 +108,14 @@ impl Sidecar {
             .args(["--concurrency", "2", "--log-level", "warn"]);
         let envoy = Program::start(&mut command, STOP_TIMEOUT);
         self.envoy = Some(envoy.context("install Envoy, or set its path with --envoy")?);
+
         let admin = format!("http://127.0.0.1:{}", options.admin_port);
         tokio::select! {
             error = self.failed() => return Err(error),
             ready = wait_until_ready(&admin, options.calls.len() + 1) => ready?,
         }
         tracing::info!(address = %options.listen, admin, "Envoy is ready");
+
         for (service, port) in &options.calls {
             let url = format!("http://127.0.0.1:{port}");
             tracing::info!(service, url, "Envoy passes calls on");
@@ -165,6 +172,7 @@ fn choose_ports(mut options: EnvoyOptions) -> Result<EnvoyOptions> {
         held.push(listener);
         Ok(port)
     };
+
     hold(options.listen, "--sidecar")?;
     let calls = options.calls.values_mut().map(|port| (port, "--calls"));
     let mut ports = Vec::from_iter(calls.chain([(&mut options.admin_port, "--envoy-admin-port")]));
@@ -185,6 +193,7 @@ async fn wait_until_ready(admin: &str, listeners: usize) -> Result<()> {
         let response = response.ok()?.ok().filter(|it| it.status().is_success())?;
         Some(String::from_utf8_lossy(response.body()).lines().count())
     };
+
     let mut warned = Instant::now();
     while get("/ready").await.is_none() || get("/listeners").await != Some(listeners) {
         if warned.elapsed() > WARNING_INTERVAL {

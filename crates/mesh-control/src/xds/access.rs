@@ -39,11 +39,13 @@ pub(super) fn inbound_routes(rules: &ServiceRules) -> Arc<Resource> {
     let mut route = routes::route(routes::all_paths(), action);
     // Envoy replaces only the first spelling.
     route.request_headers_to_remove = header_spellings("x-forwarded-client-cert").split_off(1);
+
     let rbac = Some(filter::Rbac {
         rules: Some(allow(&rules.enforced())),
         shadow_rules: rules.dry_run().as_ref().map(allow),
         ..filter::Rbac::default()
     });
+
     let filters = &mut route.typed_per_filter_config;
     filters.insert(RBAC_FILTER.to_owned(), pack_any(RbacPerRoute { rbac }));
     routes::configuration(INBOUND, vec![route])
@@ -93,6 +95,7 @@ fn principal(condition: &Condition) -> Principal {
         }
         Condition::Header(name) => Identifier::Header(has_header(name)),
     };
+
     Principal {
         identifier: Some(identifier),
     }

@@ -54,12 +54,14 @@ pub(super) fn filters(plan: &CallPlan) -> Vec<HttpFilter> {
     let Some(control) = plan.breaker.map(admission_control).map(pack_any) else {
         return Vec::new();
     };
+
     let mut methods = BTreeSet::from_iter(plan.grpc.iter().map(|(name, _)| name.as_str()));
     methods.extend(
         HTTP_METHODS
             .into_iter()
             .chain([OTHER_METHODS, OTHER_GRPC_METHODS]),
     );
+
     let filter = |method| HttpFilter {
         name: filter_name(method),
         disabled: true,
@@ -94,6 +96,7 @@ fn admission_control(plan: BreakerPlan) -> AdmissionControl {
             grpc_success_status: GRPC_SUCCESSES.into(),
         }),
     };
+
     AdmissionControl {
         evaluation_criteria: Some(EvaluationCriteria::SuccessCriteria(successes)),
         sampling_window: duration(Duration::from_secs(window_secs)),

@@ -62,6 +62,7 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan, caller: ClientKind) -> A
             (ProtocolConfig::Http2ProtocolOptions(options), "h2")
         }
     };
+
     let explicit = ExplicitHttpConfig {
         protocol_config: Some(protocol),
     };
@@ -75,6 +76,7 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan, caller: ClientKind) -> A
         }),
         ..HttpProtocolOptions::default()
     };
+
     let policy = match plan.algorithm.unwrap_or_default() {
         Algorithm::Ring => LbPolicy::RingHash,
         _ if plan.hash_key.is_some() => LbPolicy::Maglev,
@@ -84,6 +86,7 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan, caller: ClientKind) -> A
             LbPolicy::RoundRobin
         }
     };
+
     let by_weight = LocalityConfigSpecifier::LocalityWeightedLbConfig(LocalityWeightedLbConfig {});
     let cluster = Cluster {
         common_lb_config: Some(CommonLbConfig {

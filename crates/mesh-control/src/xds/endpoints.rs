@@ -55,16 +55,19 @@ pub(super) fn groups<'a>(
         };
         find(false).or_else(|| find(true))
     };
+
     let mut groups = Vec::new();
     for (entry, (_, weight)) in plan.split.iter().enumerate() {
         let mut own = Vec::from_iter(backends.iter().filter(|it| entry_of(it) == Some(entry)));
         if own.iter().any(|it| it.instance.weight > 0) {
             own.retain(|it| it.instance.weight > 0);
         }
+
         let weighted = own.into_iter().map(|it| match plan.algorithm {
             Some(Algorithm::Rr) => (it, 1),
             _ => (it, it.instance.weight.max(1)),
         });
+
         let is_near =
             |(it, _): &(&Backend, u32)| zone.is_some() && it.instance.zone.as_deref() == zone;
         let parts: [Vec<_>; 2] = weighted.partition(is_near).into();
@@ -76,6 +79,7 @@ pub(super) fn groups<'a>(
             backends,
         }));
     }
+
     // Entries with weight 0 are called only while no other entry has an instance.
     match groups.iter().any(|group| group.weight > 0) {
         true => groups.retain(|group| group.weight > 0),
@@ -98,6 +102,7 @@ pub(super) fn assignment(service: &str, caller: ClientKind, groups: &[Group<'_>]
             ));
             continue;
         }
+
         // gRPC ignores the weights of instances, so each one is a locality.
         let sum: f64 = group.backends.iter().map(|it| f64::from(it.1)).sum();
         for (backend, weight) in &group.backends {
@@ -111,6 +116,7 @@ pub(super) fn assignment(service: &str, caller: ClientKind, groups: &[Group<'_>]
             ));
         }
     }
+
     let assignment = ClusterLoadAssignment {
         cluster_name: caller.cluster(service),
         endpoints,
@@ -137,6 +143,7 @@ fn locality(
         }),
         ..LbEndpoint::default()
     };
+
     LocalityLbEndpoints {
         locality: Some(Locality {
             sub_zone,

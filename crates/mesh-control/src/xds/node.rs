@@ -36,12 +36,14 @@ impl Node {
         if node.user_agent_name != "envoy" {
             return Some(read);
         }
+
         let metadata = node.metadata.as_ref()?;
         let (Kind::StringValue(listen), Kind::StructValue(calls)) =
             (field(metadata, "listen")?, field(metadata, "calls")?)
         else {
             return None;
         };
+
         read.listen = Some(listen.parse().ok()?);
         for name in calls.fields.keys() {
             let Kind::NumberValue(port) = field(calls, name)? else {

@@ -54,6 +54,7 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan) -> Arc<Resource> {
             routes.push(route);
         }
     };
+
     for (mut matcher, method, name) in grpc_methods(plan) {
         matcher.grpc = Some(GrpcRouteMatchOptions {});
         add(ClientKind::EnvoyGrpc, matcher, method, name);
@@ -96,6 +97,7 @@ fn http_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan
         let method = own.map_or(plan.other, |(_, method)| *method);
         (matcher(MatchPattern::Exact(name.to_owned())), method, name)
     });
+
     let rare = plan.http.iter().map(move |(names, method)| {
         let names = MatchPattern::SafeRegex(regex(&names.join("|")));
         (matcher(names), *method, OTHER_METHODS)
@@ -129,6 +131,7 @@ fn of_method(
         hash_policy: Vec::from_iter(plan.hash_key.as_ref().and_then(hash_policy)),
         ..RouteAction::default()
     };
+
     let mut routes = Vec::new();
     if !method.is_idempotent {
         let mut with_key = matcher.clone();
@@ -150,6 +153,7 @@ fn retries(caller: ClientKind, count: u32) -> Option<RetryPolicy> {
             (conditions, count)
         }
     };
+
     Some(RetryPolicy {
         retry_on,
         num_retries: number(count),
@@ -180,6 +184,7 @@ fn hash_policy(key: &HashKey) -> Option<HashPolicy> {
             }),
         })
     };
+
     let specifier = match key {
         HashKey::User => return None,
         HashKey::Address => header("x-forwarded-for", Some(",.*")),
@@ -193,6 +198,7 @@ fn hash_policy(key: &HashKey) -> Option<HashPolicy> {
             PolicySpecifier::QueryParameter(QueryParameter { name: name.clone() })
         }
     };
+
     Some(HashPolicy {
         policy_specifier: Some(specifier),
         terminal: false,

@@ -71,6 +71,7 @@ impl Server {
             };
             Ok::<_, Status>(stream::try_unfold(Box::new(session), next))
         }));
+
         // The proxies then connect to another control plane.
         let closing = self.0.closing.clone().cancelled_owned();
         responses.try_flatten().take_until(closing).boxed()

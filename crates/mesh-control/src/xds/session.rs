@@ -63,6 +63,7 @@ impl Session {
             program: node.program.clone(),
             ..Proxy::default()
         };
+
         let mut session = Self {
             requests,
             node,
@@ -75,6 +76,7 @@ impl Session {
             inbound: None,
             due: Vec::new().into_iter(),
         };
+
         session.subscriptions.receive(first);
         session.follow_called_services()?;
         Ok(session)
@@ -86,6 +88,7 @@ impl Session {
             if let Some(response) = self.due.next() {
                 return Ok(Some(response));
             }
+
             let may_be_due = tokio::select! {
                 request = self.requests.message() => match request {
                     Ok(Some(request)) => self.receive(request)?,
@@ -99,6 +102,7 @@ impl Session {
                 }
                 Some(rules) = self.rules.next() => rules.is_some_and(|it| self.apply(&it)),
             };
+
             if may_be_due {
                 self.due = self.responses().unwrap_or_default().into_iter();
             }
@@ -126,14 +130,17 @@ impl Session {
                 .filter_map(|it| ServiceName::lenient(it).ok())
                 .collect(),
         };
+
         if called.len() > CALLS_MAX {
             let limit = format!("a proxy can call at most {CALLS_MAX} services");
             return Err(Status::resource_exhausted(limit));
         }
+
         for (service, _) in self.outbound.extract_if(.., |it, _| !called.contains(it)) {
             self.changes.remove(&service);
         }
         self.shown.lock().calls = called.iter().map(ToString::to_string).collect();
+
         for service in called {
             self.outbound.entry(service.clone()).or_insert_with(|| {
                 let changes = WatchStream::new(self.targets.watch(&service));
@@ -154,6 +161,7 @@ impl Session {
         {
             return false;
         }
+
         let mut resources = Vec::new();
         if let Some(address) = self.node.listen {
             resources.extend(tls::SECRETS.clone());

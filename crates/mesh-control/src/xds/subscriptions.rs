@@ -44,8 +44,10 @@ impl Subscriptions {
         let Some(kind) = kinds.find(|it| it.type_url() == request.type_url) else {
             return false;
         };
+
         let mut names = request.resource_names;
         names.sort_unstable();
+
         let slot = &mut self.all[kind as usize];
         let is_first = slot.is_none();
         let subscription = slot.get_or_insert_default();
@@ -56,10 +58,12 @@ impl Subscriptions {
         if has_new_names {
             (subscription.names, subscription.sent) = (names, None);
         }
+
         let is_answer = |nonce: &mut String| *nonce == request.response_nonce;
         if subscription.unanswered.take_if(is_answer).is_none() {
             return is_first || has_new_names;
         }
+
         subscription.rejection = request.error_detail.map(|it| shortened(&it.message));
         if let Some(reason) = &subscription.rejection {
             tracing::warn!(?kind, reason, "a proxy has rejected an update");
@@ -89,6 +93,7 @@ impl Subscriptions {
                 list.push(resource);
             }
         }
+
         let mut responses = Vec::new();
         for (kind, (hashes, mut list)) in Kind::ALL.into_iter().zip(wanted) {
             let subscription = self.all[kind as usize].as_mut();
@@ -97,6 +102,7 @@ impl Subscriptions {
                 continue;
             };
             let version = hashes.iter().fold(0_u64, |sum, it| sum.wrapping_add(*it));
+
             // A proxy keeps the endpoints and routes that a response omits. But only the answer to a
             // whole response shows that an earlier rejection is over.
             if let Some(sent) = subscription.sent.replace(hashes)
@@ -106,6 +112,7 @@ impl Subscriptions {
             {
                 list.retain(|it| !sent.contains(&it.hash));
             }
+
             self.responses += 1;
             subscription.unanswered = Some(self.responses.to_string());
             responses.push(DiscoveryResponse {
@@ -115,6 +122,7 @@ impl Subscriptions {
                 nonce: self.responses.to_string(),
                 ..DiscoveryResponse::default()
             });
+
             // Envoy neither uses nor acknowledges a changed cluster until it has its endpoints again.
             if kind == Kind::Clusters
                 && let Some(endpoints) = &mut self.all[Kind::Endpoints as usize]

@@ -60,6 +60,7 @@ impl Target {
             Some(_) => self.for_envoy(zone),
             None => self.for_grpc(zone),
         };
+
         let key = (port.is_some(), zone.map(str::to_owned));
         let mut resources = self.built.lock().entry(key).or_insert_with(build).clone();
         if let Some(port) = port {

@@ -88,6 +88,7 @@ impl Targets {
         let (mut watcher, mut settings) =
             (self.registry.watch(service).await?, self.settings.clone());
         let (mut change, mut addresses) = (watcher.next().await?, Addresses::default());
+
         // The plan of the last target, while its instances are current.
         let mut published = None;
         loop {
@@ -101,6 +102,7 @@ impl Targets {
                 sender.send_replace(Some(Arc::new(target)));
                 published = Some(plan);
             }
+
             tokio::select! {
                 next = watcher.next() => (change, published) = (next?, None),
                 Ok(()) = settings.changed() => {}
@@ -123,6 +125,7 @@ impl Addresses {
         let callable = Vec::from_iter(callable);
         self.resolve(callable.iter().flat_map(|it| &it.endpoints))
             .await;
+
         let backends = [Scheme::Http, Scheme::Grpc].map(|scheme| {
             // gRPC rejects an update that has an address twice.
             let mut seen = BTreeSet::new();
@@ -138,6 +141,7 @@ impl Addresses {
             });
             backends.filter(|it| seen.insert(it.address)).collect()
         });
+
         let unknown = self.0.iter().filter(|(_, ip)| ip.is_none());
         let unknown =
             unknown.map(|(host, _)| format!("cannot resolve {host}, a host of {service}"));

@@ -32,6 +32,7 @@ fn divided(settings: &Value, zone: Option<&str>, instances: &[(&str, &str, u32)]
             address: ([127, 0, 0, 1], port).into(),
             is_secure: true,
         });
+
     let backends = Vec::from_iter(backends);
     let groups = groups(&backends, &settings.plan(&service), zone);
     let lines = groups.iter().map(|group| {
@@ -62,6 +63,7 @@ fn entries_of_a_split_have_their_weights_whatever_their_size() {
         divided(&json!({ "balance": "rr" }), None, &all),
         ["0 1 0*1 1*1"]
     );
+
     assert_eq!(
         divided(&split(10), None, &all),
         ["0 90 0*100 1*50", "0 10 3*1"]
@@ -99,6 +101,7 @@ fn sent(subscriptions: &mut Subscriptions, clusters: u32, endpoints: u32) -> Vec
             Resource::new(kind, name, content)
         })
     });
+
     let responses = subscriptions.responses(&[&Vec::from_iter(resources)]);
     let lines = responses
         .iter()
@@ -115,6 +118,7 @@ fn endpoints_follow_their_clusters_and_are_repeated_after_them() {
     assert!(!proxy.receive(request(Kind::Endpoints, &["b"], "2", None)));
     assert_eq!(sent(proxy, 2, 1), ["3:2", "4:1"]);
     assert!(!proxy.receive(request(Kind::Clusters, &[], "3", None)));
+
     // The answer to an earlier response says nothing about the last one.
     assert!(!proxy.receive(request(Kind::Endpoints, &["b"], "2", None)));
     assert_eq!(proxy.state(), ProxyState::Updating);

@@ -38,6 +38,7 @@ fn secrets() -> [Arc<Resource>; 2] {
             ..DataSource::default()
         })
     };
+
     let watched_directory = Some(WatchedDirectory {
         path: ".".to_owned(),
         ..WatchedDirectory::default()
@@ -48,11 +49,13 @@ fn secrets() -> [Arc<Resource>; 2] {
         watched_directory: watched_directory.clone(),
         ..TlsCertificate::default()
     });
+
     let authority = secret::Type::ValidationContext(CertificateValidationContext {
         trusted_ca: file(AUTHORITY_FILE),
         watched_directory,
         ..CertificateValidationContext::default()
     });
+
     [(IDENTITY_FILE, identity), (AUTHORITY_FILE, authority)].map(|(name, content)| {
         let secret = Secret {
             name: name.to_owned(),
@@ -102,6 +105,7 @@ pub(super) fn grpc_client(service: &str) -> Option<TransportSocket> {
         match_subject_alt_names: vec![identity_matcher(service)],
         ..CertificateValidationContext::default()
     };
+
     client(Some(CommonTlsContext {
         tls_certificate_provider_instance: files,
         validation_context_type: Some(ValidationContextType::ValidationContext(validation)),
@@ -122,6 +126,7 @@ fn envoy_context(
         validation_context_sds_secret_config: Some(secret(AUTHORITY_FILE)),
         ..CombinedCertificateValidationContext::default()
     };
+
     Some(CommonTlsContext {
         tls_certificate_sds_secret_configs: vec![secret(IDENTITY_FILE)],
         validation_context_type: Some(ValidationContextType::CombinedValidationContext(combined)),

@@ -214,6 +214,7 @@ impl Lists {
             denied.push(Condition::Path(PathRegex::dot_segments()));
             denied.push(Condition::Not(Box::new(Condition::Path(PathRegex::text()))));
         }
+
         if self.rules().any(|rule| rule.methods.is_some()) {
             let overrides = METHOD_OVERRIDES.into_iter().flat_map(header_spellings);
             denied.extend(overrides.map(Condition::Header));
@@ -221,12 +222,14 @@ impl Lists {
         if denied.is_empty() && self.allow.is_none() {
             return Condition::All(Vec::new());
         }
+
         let mut admitted = vec![Condition::Not(Box::new(Condition::Any(denied)))];
         if let Some(allow) = &self.allow {
             let understood = allow.iter().filter(|rule| rule.is_understood());
             let allowed = understood.map(|rule| rule.condition(PathRegex::plain));
             admitted.push(Condition::Any(allowed.collect()));
         }
+
         let probes = Condition::Path(PathRegex::probes());
         Condition::Any(vec![Condition::All(admitted), probes])
     }
@@ -280,6 +283,7 @@ impl Rule {
             let callers = self.from.iter().cloned().map(Condition::Caller);
             all.push(Condition::Any(callers.collect()));
         }
+
         if let Some(methods) = &self.methods {
             let mut methods = Vec::from_iter(methods.iter().map(|it| it.to_ascii_uppercase()));
             // Routers answer HEAD with the handler of GET.
@@ -289,6 +293,7 @@ impl Rule {
             let methods = methods.into_iter().map(Condition::Method);
             all.push(Condition::Any(methods.collect()));
         }
+
         if let Some(paths) = &self.paths {
             let paths = paths.iter().map(|path| Condition::Path(regex(path)));
             all.push(Condition::Any(paths.collect()));

@@ -84,6 +84,7 @@ impl PathRegex {
             Segment::Parameter(_) => format!("{separator}.+"),
             Segment::Rest(_) => format!("(?:{separator}.*)?"),
         };
+
         let segments = segments(pattern).unwrap_or_default();
         let parts = String::from_iter(segments.into_iter().map(part));
         // For some routers, a semicolon begins the query.
@@ -125,6 +126,7 @@ fn segments(pattern: &str) -> Result<Vec<Segment>, &'static str> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err("expected at most 256 characters");
     }
+
     let (mut texts, mut segments) = (pattern[1..].split('/').peekable(), Vec::new());
     while let Some(text) = texts.next() {
         let is_last = texts.peek().is_none();

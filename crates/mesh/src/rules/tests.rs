@@ -43,6 +43,7 @@ async fn deny_wins_and_a_list_of_allowed_calls_excludes_the_others() {
         },
     }))
     .await;
+
     for (line, expected) in [
         ("web GET /items/1", true),
         ("web HEAD /items/a%20b", true),
@@ -103,6 +104,7 @@ async fn paths_have_the_syntax_of_routes() {
         "/caf%C3%A9",
         "/files/**",
     ];
+
     let condition = of_shop(json!({ "shop": {
         "allow": [{ "from": ["web"], "paths": allowed }, { "from": ["ops"] }],
         "deny": [{ "from": ["*"], "paths": ["/files/admin/*", "/été"] }],
@@ -168,9 +170,11 @@ async fn stored_rule_that_is_not_understood_allows_nothing_and_warns() {
         };
         let config = Config::open(options).await.unwrap();
         let rules = config.watch_with(Arc::new(Rules::read)).unwrap();
+
         let warnings = config.warnings().join(" ");
         assert!(warnings.contains("shop.allow.0.paths"), "{warnings}");
         assert!(warnings.contains("shop.deny.0.paths"), "{warnings}");
+
         let condition = rules.load().of("shop").enforced();
         for line in [
             "web GET /users/export",

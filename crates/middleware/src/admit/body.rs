@@ -46,6 +46,7 @@ pub fn admit(request: Request<Body>, limits: BodyLimits) -> Result<Request<Body>
     if request.body().is_end_stream() {
         return Ok(request);
     }
+
     let length = request.body().size_hint().exact().or_else(|| {
         let length = request.headers().get(header::CONTENT_LENGTH)?;
         length.to_str().ok()?.parse().ok()
@@ -53,12 +54,14 @@ pub fn admit(request: Request<Body>, limits: BodyLimits) -> Result<Request<Body>
     if length.is_some_and(|length| length > limits.bytes_max) {
         return Err(Error::of(&reasons::BODY_TOO_LARGE));
     }
+
     // hyper undoes only the last coding, and the header is not passed on.
     let mut codings = request.headers().get_all(header::TRANSFER_ENCODING).iter();
     if codings.any(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked")) {
         let cause = "the Transfer-Encoding is not chunked alone";
         return Err(Error::of(&reasons::UNIMPLEMENTED).with_source(cause));
     }
+
     let decompresses =
         gzip::is_gzip(request.headers()) && request.extensions().get::<KeepEncoding>().is_none();
     let request = request.map(|body| {
@@ -70,6 +73,7 @@ pub fn admit(request: Request<Body>, limits: BodyLimits) -> Result<Request<Body>
             is_waiting: false,
         })
     });
+
     match decompresses {
         true => Ok(gzip::decompress(request, limits.bytes_max)),
         false => Ok(request),
@@ -127,6 +131,7 @@ impl http_body::Body for LimitedBody {
             let error = Error::of(&reasons::REQUEST_TIMEOUT);
             return Poll::Ready(Some(Err(axum::Error::new(error))));
         };
+
         this.is_waiting = false;
         if let Some(Ok(frame)) = &frame {
             let length = frame.data_ref().map_or(0, |data| data.len() as u64);

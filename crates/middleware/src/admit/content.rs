@@ -25,6 +25,7 @@ pub fn admit(request: &Request<Body>) -> Result<()> {
     if grpc || ((writes || has_body) && !is_json(request.headers())) {
         return Err(Error::of(&reasons::UNSUPPORTED_MEDIA_TYPE));
     }
+
     if is_encoded(request.headers()) && !gzip::is_gzip(request.headers()) {
         let message =
             Language::current().pick("只支持 gzip 压缩", "only gzip compression is supported");
@@ -182,6 +183,7 @@ mod tests {
             });
             assert_eq!(accepted, expected, "{request:?}");
         }
+
         let context = RequestContext::new(&post(None));
         let other = Error::of(&reasons::BODY_TOO_LARGE);
         assert_eq!(accepted(&context, &other), None);
@@ -202,6 +204,7 @@ mod tests {
             let error = admit(&post(kind)).unwrap_err();
             assert!(error.is(&reasons::UNSUPPORTED_MEDIA_TYPE), "{kind:?}");
         }
+
         let empty = Request::post("/users").body(Body::empty()).unwrap();
         assert!(admit(&empty).is_err());
     }

@@ -74,6 +74,7 @@ impl GzipBody {
         let Some(mut decoder) = self.decoder.take() else {
             return Ok(Bytes::new());
         };
+
         let decompressed = match piece.map(Frame::into_data) {
             Some(Ok(data)) => decoder.write_all(&data),
             Some(Err(_trailers)) => Ok(()),
@@ -83,6 +84,7 @@ impl GzipBody {
             Ok(error) => error,
             Err(error) => Error::of(&reasons::MALFORMED_GZIP).with_source(error),
         })?;
+
         let bytes = std::mem::take(&mut decoder.get_mut().bytes);
         self.decoder = Some(decoder);
         Ok(bytes.into())
@@ -107,6 +109,7 @@ impl http_body::Body for GzipBody {
             if is_end || bytes.is_err() {
                 self.decoder = None;
             }
+
             match bytes {
                 Ok(bytes) if bytes.is_empty() => {}
                 bytes => return Poll::Ready(Some(bytes.map(Frame::data))),
@@ -167,6 +170,7 @@ mod tests {
         let mut damaged = valid.clone();
         let last = damaged.len() - 1;
         damaged[last] ^= 1;
+
         for (compressed, reason) in [
             (&valid[..], &reasons::BODY_TOO_LARGE),
             (&valid[..100], &reasons::MALFORMED_GZIP),

@@ -23,6 +23,7 @@ impl Hosts {
         let Self::Loopback(more) = self else {
             return Ok(());
         };
+
         let is_served = |host: &str| {
             let host = host.strip_suffix('.').unwrap_or(host);
             is_loopback(host) || more.iter().any(|name| name.eq_ignore_ascii_case(host))
@@ -45,6 +46,7 @@ pub(super) fn authority(request: &Request<Body>) -> Result<&str> {
     let host_required = || Error::of(&reasons::HOST_REQUIRED);
     let mut hosts = request.headers().get_all(header::HOST).iter();
     let host = hosts.next();
+
     if hosts.next().is_some() {
         return Err(host_required());
     }
@@ -55,6 +57,7 @@ pub(super) fn authority(request: &Request<Body>) -> Result<&str> {
             false => Ok(authority.as_str()),
         };
     }
+
     match host {
         Some(host) => {
             let host = host.to_str().ok().filter(|host| is_authority(host));
@@ -120,6 +123,7 @@ mod tests {
         ] {
             assert!(hosts.admit(&with(host)).is_ok(), "{host}");
         }
+
         for host in [
             "evil.example",
             "localhost.evil.example",
@@ -150,6 +154,7 @@ mod tests {
             let expected = is_plain.then(|| parsed.host());
             assert_eq!(plain_host(authority), expected, "{authority}");
         }
+
         for invalid in ["", ":80", "a b", "localhost:80:80", "localhost/x"] {
             assert_eq!(plain_host(invalid), None, "{invalid}");
         }

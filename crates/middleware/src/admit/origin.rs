@@ -43,11 +43,13 @@ fn refuse_other_origins(request: &Request<Body>) -> Result<()> {
     let Some(origin) = origins.next() else {
         return Ok(());
     };
+
     let authority = host::authority(request)?;
     let origin = origin.to_str().unwrap_or_default();
     let is_same_origin = origin
         .split_once("://")
         .is_some_and(|(_scheme, host)| host.eq_ignore_ascii_case(authority));
+
     // Behind a proxy, `Host` can have the address of this server. Pages cannot set this header.
     let site = request.headers().get(FETCH_SITE);
     let is_same_origin = is_same_origin || site.is_some_and(|site| site == "same-origin");

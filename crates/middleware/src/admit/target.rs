@@ -71,6 +71,7 @@ pub fn admit(request: &Request<Body>) -> Result<()> {
     if target.is_some_and(|target| target.as_str().len() > limits.target_bytes) {
         return Err(Error::of(&reasons::URI_TOO_LONG));
     }
+
     let headers = request.headers();
     let bytes: usize = headers
         .iter()
@@ -79,6 +80,7 @@ pub fn admit(request: &Request<Body>) -> Result<()> {
     if bytes > limits.header_bytes || headers.len() > limits.headers {
         return Err(Error::of(&reasons::HEADERS_TOO_LARGE));
     }
+
     let path = request.uri().path();
     let may_be_ambiguous = path.bytes().any(|byte| matches!(byte, b'.' | b'%'));
     if !may_be_ambiguous || path.split('/').all(is_plain) {
@@ -163,6 +165,7 @@ mod tests {
         ] {
             assert!(get(path).unwrap_err().is(&reasons::INVALID_PATH), "{path}");
         }
+
         for path in [
             "/",
             "/a%2Fb",

@@ -70,6 +70,7 @@ impl LocalCalls {
         let (call, span) = self.start_spans(method);
         let context = RequestContext::for_local_call(method, span);
         let observer = RequestObserver::start(context.clone(), self.metrics.clone(), None);
+
         let work = pin!(work);
         let work = pin!(context.scope(async {
             let result = match deadline {
@@ -81,6 +82,7 @@ impl LocalCalls {
             observer.finish_local(result.as_ref().err());
             result
         }));
+
         let result = recover::catch(work).await.map_err(Status::from).flatten();
         if let Some(call) = call {
             let has_failed = result

@@ -152,23 +152,27 @@ where
         // clone.
         let clone = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, clone);
+
         let limit = **self.limit.load();
         boxed(|| async move {
             let headers = request.headers_mut();
             let requested = header::grpc_timeout(headers)?;
             let limit = deadline::outbound_timeout(requested.unwrap_or(limit))?;
             context::inject_headers(headers);
+
             let Some(deadline) = Deadline::after(Instant::now(), limit) else {
                 // The call has no limit.
                 let response = inner.call(request).await;
                 let response = response.map_err(|error| transport_error(error.into()))?;
                 return Ok(response.into_grpc());
             };
+
             // The callee gets the same limit in a header. The limit is enforced here as well, for
             // callees that ignore the header.
             if requested != Some(limit) {
                 headers.insert(GRPC_TIMEOUT, grpc_timeout_value(limit));
             }
+
             let response = deadline.enforce(inner.call(request)).await?;
             let response = response
                 .map_err(|error| transport_error(error.into()))?

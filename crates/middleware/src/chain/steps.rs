@@ -62,12 +62,14 @@ impl Steps {
         if let Some(proxies) = &self.trusted_proxies {
             proxies.resolve(request);
         }
+
         // Only gateways accept gRPC-web, because they check `Host` and `Origin`. Other servers skip these
         // checks for gRPC.
         let grpc_web = match self.find_rules {
             Some(_) => GrpcWebCall::begin(request),
             None => None,
         };
+
         let tracer = match &self.quiet {
             Some((prefix, tracer)) if request.uri().path().starts_with(prefix) => tracer,
             Some(_) | None => &self.tracer,
@@ -78,6 +80,7 @@ impl Steps {
         let mut observer =
             RequestObserver::start(context.clone(), self.chain.metrics.clone(), peer);
         observer.access_log.clone_from(&self.access_log);
+
         let work = pin!(context.clone().scope(async {
             let response = match self.admit(&context, cors.as_ref(), inner, request).await {
                 Ok(response) => response,
@@ -90,6 +93,7 @@ impl Steps {
             };
             observer.observe(without_body_for_head(context.method(), response))
         }));
+
         let mut response = match recover::catch(work).await {
             Ok(response) => response,
             Err(error) => {
@@ -104,18 +108,21 @@ impl Steps {
                 without_body_for_head(context.method(), response)
             }
         };
+
         let trace_id = context.trace().id().header_value();
         response.headers_mut().insert(TRACE_ID, trace_id);
         if context.is_stale() {
             let headers = response.headers_mut();
             headers.insert(STALE, HeaderValue::from_static("1"));
         }
+
         if let Some(cors) = &cors {
             cors.set_headers(response.headers_mut());
         }
         if let Some(route) = context.gateway().and_then(|request| request.route.get()) {
             route.finish(response.status(), response.headers_mut());
         }
+
         match grpc_web {
             Some(call) => call.response(response),
             None => response,
@@ -144,6 +151,7 @@ impl Steps {
             // The authentication reads the rules from here.
             request.extensions_mut().insert(rules);
         }
+
         let is_forwarded = rules.is_some_and(|rules| rules.is_forwarded);
         // gRPC needs HTTP/2, which browsers use only with TLS. Over HTTP/1.1, a web page can send the
         // content type of gRPC, so the checks below must apply.
@@ -154,6 +162,7 @@ impl Steps {
         {
             return Ok(preflight);
         }
+
         let deadline = self.deadline(context, request, rules, limits)?;
         let grpc_method = is_grpc.then(|| request.uri().path().trim_start_matches('/').to_owned());
         // A known method is recorded now, because a late or cancelled call does not get to the end
@@ -164,6 +173,7 @@ impl Steps {
         {
             context.set_route(route);
         }
+
         let bytes_max = rules.and_then(|rules| rules.body_bytes_max);
         let body_limits = BodyLimits {
             bytes_max: bytes_max.unwrap_or(limits.body.bytes_max),
@@ -172,6 +182,7 @@ impl Steps {
         if !is_grpc && !request.body().is_end_stream() {
             *request = body::admit(mem::take(request), body_limits)?;
         }
+
         let work = pin!(async {
             if let Some(service) = inner {
                 let Ok(response) = boxed(|| service.oneshot(mem::take(request))).await;
@@ -180,6 +191,7 @@ impl Steps {
             let handler = self.handler.as_ref();
             handler.expect("it has replaced the service")(mem::take(request)).await
         });
+
         let response = match deadline {
             None => work.await,
             Some(deadline) => {
@@ -187,6 +199,7 @@ impl Steps {
                 response.map(|body| deadline::body::limit(body, protocol, deadline, Body::new))
             }
         };
+
         // With these codes, the method may not exist. It is not recorded, because otherwise clients
         // could create any number of metric labels.
         let may_not_exist = matches!(
@@ -237,12 +250,14 @@ impl Steps {
             true => Hosts::Any.admit(request)?,
             false => hosts.admit(request)?,
         }
+
         target::admit(request)?;
         if let Some(cors) = cors
             && let Some(response) = cors.preflight(request)?
         {
             return Ok(Some(response));
         }
+
         let has_listed_origin = cors.is_some_and(CorsCheck::has_listed_origin);
         if rules.is_some_and(|rules| rules.is_forwarded) {
             if matches!(hosts, Hosts::Loopback(_)) && !has_listed_origin {
@@ -256,6 +271,7 @@ impl Steps {
             }
             return Ok(None);
         }
+
         let path = request.uri().path();
         let accepts_forms = forms.is_some_and(|forms| path.starts_with(forms));
         if !has_listed_origin {

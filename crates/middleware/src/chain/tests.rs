@@ -84,6 +84,7 @@ async fn errors_have_no_body_for_head() {
     let registry = Registry::new().unwrap();
     let metrics = Arc::new(RequestMetrics::register(&registry).unwrap());
     let service = Chain::new(metrics).layer(service_fn(panics));
+
     // Without a host, the request is refused.
     for (host, status) in [(None, 400), (Some("localhost"), 500)] {
         let mut request = Request::head("/").body(Body::empty()).unwrap();

@@ -98,11 +98,13 @@ impl CorsCheck {
         if !self.has_listed_origin() {
             return Err(Error::of(&reasons::ORIGIN_NOT_ALLOWED));
         }
+
         let rules = &self.rules;
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::NO_CONTENT;
         let headers = response.headers_mut();
         headers.insert(ACCESS_CONTROL_ALLOW_METHODS, rules.methods.clone());
+
         // Without a list in the rules, all headers are allowed that the page wants to send.
         let wanted = || request_headers.get(ACCESS_CONTROL_REQUEST_HEADERS).cloned();
         if let Some(names) = rules.headers.clone().or_else(wanted) {
@@ -118,12 +120,15 @@ impl CorsCheck {
         for name in &PERMISSION_HEADERS {
             headers.remove(name);
         }
+
         // Caches must not give the response to pages of other origins.
         headers.append(VARY, HeaderValue::from_static("origin"));
+
         let Some(origin) = &self.origin else {
             return;
         };
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+
         let exposed = self.rules.exposed_headers.clone();
         headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
         if self.rules.credentials {
@@ -168,6 +173,7 @@ mod tests {
             let mut response = check.preflight(&request).unwrap().unwrap();
             check.set_headers(response.headers_mut());
             assert_eq!(response.status(), 204);
+
             for (name, value) in [
                 ("access-control-allow-origin", LISTED),
                 ("access-control-allow-methods", "GET, PUT"),

@@ -24,6 +24,7 @@ impl OriginPattern {
             .unwrap_or(authority);
         let parent = authority.strip_prefix("*.");
         let host = parent.unwrap_or(authority);
+
         let is_scheme = |byte: u8| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte);
         let is_host = |byte: u8| is_name(byte) || b":[]".contains(&byte);
         let is_valid = !scheme.is_empty()
@@ -31,6 +32,7 @@ impl OriginPattern {
             && !host.is_empty()
             && !host.starts_with(['.', ':'])
             && host.bytes().all(is_host);
+
         is_valid.then(|| match parent {
             Some(parent) => Self {
                 prefix: format!("{scheme}://"),

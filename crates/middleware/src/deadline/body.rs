@@ -66,6 +66,7 @@ where
         if self.ended {
             return Poll::Ready(None);
         }
+
         // The timer alone would not end a body that always has data ready.
         if Instant::now() < self.deadline {
             if let frame @ Poll::Ready(_) = Pin::new(&mut self.body).poll_frame(cx) {
@@ -79,6 +80,7 @@ where
                 return Poll::Pending;
             }
         }
+
         self.ended = true;
         self.body = B::default();
         let reason = &reasons::DEADLINE_EXCEEDED;

@@ -97,6 +97,7 @@ mod tests {
     async fn outgoing_calls_get_the_remaining_time_minus_the_margin() {
         let own = Duration::from_secs(2);
         assert_eq!(outbound_timeout(own).unwrap(), own);
+
         let far = Deadline::after(Instant::now(), Duration::from_secs(60)).unwrap();
         assert_eq!(
             far.enforce(async { outbound_timeout(own) })
@@ -105,6 +106,7 @@ mod tests {
                 .unwrap(),
             own
         );
+
         let near = Deadline::after(Instant::now(), Duration::from_secs(1)).unwrap();
         let left = near
             .enforce(async { outbound_timeout(own) })

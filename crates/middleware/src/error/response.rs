@@ -47,15 +47,18 @@ impl IntoResponse for Error {
                 .unwrap_or_default(),
             details: self.violations(),
         };
+
         let mut body = serde_json::to_vec(&body).expect("strings and numbers can be serialised");
         if let Some(details) = &self.0.grpc_details {
             // The key takes the place of the closing brace.
             body.pop();
             body.extend_from_slice(format!(r#","grpc_details":{details}}}"#).as_bytes());
         }
+
         let mut response = Response::new(Body::from(body));
         *response.status_mut() =
             StatusCode::from_u16(self.code()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+
         let headers = response.headers_mut();
         *headers = std::mem::take(&mut self.0.headers);
         headers.insert(
@@ -65,6 +68,7 @@ impl IntoResponse for Error {
         if let Some(after) = self.retry_after() {
             headers.insert(header::RETRY_AFTER, HeaderValue::from(whole_seconds(after)));
         }
+
         if let Some(context) = context {
             context.set_error(&self);
         }

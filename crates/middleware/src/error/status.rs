@@ -26,6 +26,7 @@ impl From<Error> for Status {
         if table::http_from_grpc(code) != error.code() {
             metadata.insert(HTTP_STATUS.to_owned(), error.code().to_string());
         }
+
         let mut details = ErrorDetails::with_error_info(error.reason(), DOMAIN, metadata);
         if !error.violations().is_empty() {
             let fields: Vec<_> = error.violations().iter().map(to_field_violation).collect();
@@ -34,6 +35,7 @@ impl From<Error> for Status {
         if let Some(after) = error.retry_after() {
             details.set_retry_info(Some(after));
         }
+
         let message = error.message().to_owned();
         let mut status =
             Status::with_error_details_and_metadata(code, message, details, MetadataMap::new());
@@ -76,6 +78,7 @@ impl From<Status> for Error {
         if let Some(error) = from_source(&status) {
             return error;
         }
+
         let (mut info, mut violations, mut retry_after) = (None, Vec::new(), None);
         for detail in status.get_error_details_vec() {
             match detail {
@@ -85,6 +88,7 @@ impl From<Status> for Error {
                 _ => {}
             }
         }
+
         let mut error = match info {
             Some(info) => with_reason(&status, info),
             None => without_reason(status),

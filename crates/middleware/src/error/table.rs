@@ -171,6 +171,7 @@ mod tests {
         ] {
             assert_eq!(grpc_from_error(http, "X") as i32, code, "{http}");
         }
+
         assert_eq!(
             grpc_from_error(409, "USER_ALREADY_EXISTS"),
             Code::AlreadyExists

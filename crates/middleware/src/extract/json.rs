@@ -139,6 +139,7 @@ impl Reader<'_> {
         if self.consume('}') {
             return Ok(Value::Object(fields));
         }
+
         loop {
             self.skip_whitespace();
             let key = self.string()?;
@@ -146,10 +147,12 @@ impl Reader<'_> {
             if !self.consume(':') {
                 return Err(self.malformed());
             }
+
             let value = self.value()?;
             if fields.insert(key, value).is_some() {
                 return Err(Error::of(&reasons::DUPLICATE_FIELD));
             }
+
             self.skip_whitespace();
             if self.consume('}') {
                 return Ok(Value::Object(fields));
@@ -166,6 +169,7 @@ impl Reader<'_> {
         if self.consume(']') {
             return Ok(Value::Array(values));
         }
+
         loop {
             values.push(self.value()?);
             self.skip_whitespace();
@@ -197,12 +201,14 @@ impl Reader<'_> {
         if self.consume('.') {
             self.digits()?;
         }
+
         if self.consume('e') || self.consume('E') {
             if !self.consume('+') {
                 self.consume('-');
             }
             self.digits()?;
         }
+
         let length = begin.len() - self.rest.as_str().len();
         Ok(Value::Number(begin[..length].to_owned()))
     }
@@ -222,6 +228,7 @@ impl Reader<'_> {
         if !self.consume('"') {
             return Err(self.malformed());
         }
+
         let mut text = String::new();
         loop {
             match self.peek() {
@@ -331,6 +338,7 @@ mod tests {
         assert_eq!(error.metadata()["line"], "2");
         assert_eq!(error.metadata()["column"], "13");
         assert!(error.message().contains("2:13") && !error.message().contains("secret"));
+
         for text in [
             "{",
             "[1,]",
@@ -371,6 +379,7 @@ mod tests {
 
     fn same(own: &Value, other: &serde_json::Value) -> bool {
         use serde_json::Value as Other;
+
         match (own, other) {
             (Value::Null, Other::Null) => true,
             (Value::Bool(a), Other::Bool(b)) => a == b,

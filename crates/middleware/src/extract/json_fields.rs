@@ -97,6 +97,7 @@ impl JsonFields {
             }
             Value::Text(_) | Value::Bool(_) | Value::Array(_) | Value::Object(_) => None,
         };
+
         match number {
             Some(number) => self.checker.integer(field, Some(number)),
             None => self

@@ -64,12 +64,14 @@ impl<S: Send + Sync> FromRequest<S> for Multipart {
         let boundary = boundary(&head.headers).ok_or_else(|| unsupported(MEDIA_TYPE))?;
         let body = body::read(body).await?;
         let mut parts = multer::Multipart::new(once(ready(Ok::<_, Infallible>(body))), boundary);
+
         let (mut fields, mut files) = (Vec::new(), Vec::new());
         while let Some(part) = parts.next_field().await.map_err(|_invalid| malformed())? {
             if part.index() == PARTS_MAX {
                 let message = format!("a form can have at most {PARTS_MAX} fields and files");
                 return Err(Error::of(&reasons::BODY_TOO_LARGE).with_message(message));
             }
+
             let headers = part.headers().clone();
             let sizes = headers
                 .iter()
@@ -77,6 +79,7 @@ impl<S: Send + Sync> FromRequest<S> for Multipart {
             if sizes.sum::<usize>() > HEADERS_BYTES_MAX {
                 return Err(malformed());
             }
+
             let content = part.bytes().await.map_err(|_invalid| malformed())?;
             let disposition = text(&headers, header::CONTENT_DISPOSITION).ok_or_else(malformed)?;
             let field = parameter(disposition, "name").ok_or_else(malformed)?;
@@ -96,6 +99,7 @@ impl<S: Send + Sync> FromRequest<S> for Multipart {
                 }
             }
         }
+
         Ok(Self {
             fields: TextFields::new(fields)?,
             files,
@@ -208,6 +212,7 @@ mod tests {
             let error = read(body.clone()).await.unwrap_err();
             assert!(error.is(reason), "{body:?}: {error:?}");
         }
+
         let json = http::Request::post("/").header("content-type", "application/json");
         let json = json.body(Body::from("{}")).unwrap();
         let error = Multipart::from_request(json, &()).await.unwrap_err();

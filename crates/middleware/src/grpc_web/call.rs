@@ -135,6 +135,7 @@ mod tests {
             assert!(GrpcWebCall::begin(&mut request).is_none());
             assert_eq!(request.headers()["content-type"], content_type);
         }
+
         let call = GrpcWebCall {
             response_encoding: Encoding::Binary,
         };

@@ -75,10 +75,12 @@ impl http_body::Body for RequestBody {
                     ))),
                 });
             };
+
             // gRPC requests have no trailers.
             let Ok(text) = frame?.into_data() else {
                 continue;
             };
+
             let decoded = self.decode(&text).map_err(invalid_base64)?;
             if !decoded.is_empty() {
                 return Poll::Ready(Some(Ok(Frame::data(decoded.into()))));

@@ -75,6 +75,7 @@ impl http_body::Body for ResponseBody {
         let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)) else {
             return Poll::Ready(None);
         };
+
         let bytes = match frame?.into_data() {
             Ok(messages) => {
                 self.position.advance(&messages);
@@ -88,6 +89,7 @@ impl http_body::Body for ResponseBody {
             }
             Err(frame) => trailers_frame(&frame.into_trailers().unwrap_or_default()),
         };
+
         let bytes = match self.encoding {
             Encoding::Binary => bytes,
             // Each frame is encoded with padding of its own, so that the client can decode it at once.

@@ -47,6 +47,7 @@ impl AccessLine<'_> {
             outcome,
             peer,
         } = self;
+
         write!(out, r#"{{"ts":"{}""#, timestamp(since_1970()))?;
         field(out, "peer", *peer)?;
         field(out, "user", request.user())?;
@@ -57,6 +58,7 @@ impl AccessLine<'_> {
         field(out, "status", Some(outcome.status))?;
         field(out, "grpc-status", outcome.grpc.map(|code| code as i32))?;
         field(out, "reason", context.error().map(|error| error.reason))?;
+
         field(out, "bytes", Some(outcome.bytes))?;
         field(
             out,
@@ -80,6 +82,7 @@ impl AccessLine<'_> {
             Some(peer) => write!(out, "{} - ", peer.ip().to_canonical())?,
             None => out.extend(b"- - "),
         }
+
         // This field has no quotes, so a space would end it.
         escape(out, request.user(), b'!')?;
         write_time(out);
@@ -90,6 +93,7 @@ impl AccessLine<'_> {
             " {:?}\" {} {} \"",
             request.version, outcome.status, outcome.bytes
         )?;
+
         escape(out, request.referer().as_deref(), b' ')?;
         out.extend(b"\" \"");
         escape(out, request.user_agent().as_deref(), b' ')?;

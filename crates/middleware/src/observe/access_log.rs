@@ -76,15 +76,18 @@ impl AccessLog {
         thread_local! {
             static TEXT: RefCell<Vec<u8>> = RefCell::default();
         }
+
         let Some(request) = context.gateway() else {
             return;
         };
+
         let line = AccessLine {
             context,
             request,
             outcome,
             peer,
         };
+
         TEXT.with_borrow_mut(|text| {
             text.clear();
             line.write(self.0.format, text)
@@ -107,6 +110,7 @@ impl AccessLog {
         loop {
             self.0.has_lines.notified().await;
             sleep(BATCH_TIME).await;
+
             let dropped = self.dropped();
             let error = self.flush().await.err();
             let is_failing = self.dropped() > dropped;

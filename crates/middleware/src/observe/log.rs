@@ -23,18 +23,21 @@ pub(super) fn write(
     if is_quiet {
         return;
     }
+
     if let Some(log) = access_log {
         log.write(context, outcome, peer);
     }
     if !has_failed && (access_log.is_some() || skips_repetition("request")) {
         return;
     }
+
     let request = context.gateway();
     let error = context.error();
     let route = context.route_name();
     let service = Some(context.span().tracer().origin().service()).filter(|name| !name.is_empty());
     let reason = error.as_ref().map(|error| error.reason.as_str());
     let cause = error.as_ref().and_then(|error| error.causes.as_deref());
+
     let protocol = context.protocol().name();
     let trace = context.trace();
     macro_rules! line {
@@ -63,6 +66,7 @@ pub(super) fn write(
             )
         };
     }
+
     if has_failed {
         line!(warn, "request failed");
     } else {

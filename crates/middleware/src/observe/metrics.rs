@@ -63,6 +63,7 @@ impl RequestMetrics {
             "Requests in progress.",
             &["protocol"],
         )?;
+
         let in_flight = |protocol: Protocol| in_flight.with_label_values(&[protocol.name()]);
         Ok(Self {
             total: registry.counters(
@@ -181,6 +182,7 @@ mod tests {
             };
             metrics.finish(&context, &outcome);
         }
+
         let text = registry.render().unwrap();
         let other =
             r#"catena_requests_total{method="GET",protocol="http",route="other",status="200"} 5"#;

@@ -94,6 +94,7 @@ impl RequestObserver {
         let protocol = self.context.protocol();
         let grpc = grpc_code(&head.headers);
         let status = http_status(protocol, head.status, grpc);
+
         // The status of a gRPC response can follow in the trailers.
         let is_status_known = protocol == Protocol::Http || grpc.is_some();
         let is_streamed = head.extensions.get::<StreamedBody>().is_some();
@@ -104,10 +105,12 @@ impl RequestObserver {
             self.report(status, grpc);
             return Response::from_parts(head, body);
         }
+
         self.latency = Some(self.context.started().elapsed());
         if is_status_known && status >= log::SERVER_ERROR_MIN {
             self.status_if_dropped = status;
         }
+
         let body = Body::new(ObservedBody {
             body,
             status: head.status,
@@ -136,6 +139,7 @@ impl RequestObserver {
         if std::mem::replace(&mut self.reported, true) {
             return;
         }
+
         let outcome = Outcome {
             status,
             grpc,
@@ -143,6 +147,7 @@ impl RequestObserver {
             duration: self.context.started().elapsed(),
         };
         self.metrics.finish(&self.context, &outcome);
+
         let latency = self.latency.unwrap_or(outcome.duration);
         let recorded = span::finish(&self.context, &outcome, latency, self.peer);
         let write = || log::write(&self.context, &outcome, self.peer, self.access_log.as_ref());
@@ -188,11 +193,13 @@ impl ObservedBody {
             None => Error::internal(error),
         };
         self.observer.context.set_error(&error);
+
         let status = match error.code() {
             // For example, the client's token was revoked.
             code @ 400..500 => code,
             _ => BODY_FAILED,
         };
+
         let last = self.observer.context.protocol().error_frame(error);
         match last.as_ref().ok().and_then(Frame::trailers_ref) {
             Some(trailers) => {
@@ -218,6 +225,7 @@ impl http_body::Body for ObservedBody {
         if let Some(error) = this.failure.take() {
             return Poll::Ready(Some(Err(error)));
         }
+
         // Streams are produced after the handler has returned, so they need the same protection
         // from panics, and the same span.
         let poll = || recover::catch_poll(|| Pin::new(&mut this.body).poll_frame(cx));
@@ -229,6 +237,7 @@ impl http_body::Body for ObservedBody {
                 return Poll::Ready(Some(Err(axum::Error::new(error))));
             }
         };
+
         match frame {
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {
@@ -368,6 +377,7 @@ mod tests {
         let metrics = Arc::new(RequestMetrics::register(&registry).unwrap());
         let context = RequestContext::new(&http::Request::new(()));
         let observer = RequestObserver::start(context.clone(), metrics, None);
+
         let frames = futures_util::stream::iter([Ok("x"), Err(error)]);
         let mut body = ObservedBody {
             failure: None,

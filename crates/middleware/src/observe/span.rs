@@ -27,8 +27,10 @@ pub(super) fn finish(
     if !(has_failed && context.gateway().is_some_and(GatewayRequest::is_excused)) {
         (span.tracer()).count((Kind::Request, method, route), latency, has_failed);
     }
+
     let span = span.kept(context.started(), latency, has_failed)?;
     describe(&span, method, route);
+
     let status = Attribute::Integer(outcome.status.into());
     span.set("http.response.status_code", status);
     if let Some(request) = context.gateway() {
@@ -40,12 +42,14 @@ pub(super) fn finish(
     if let Some(peer) = peer {
         span.set("client.address", Attribute::Text(&peer.ip().to_string()));
     }
+
     match (context.error(), has_failed) {
         (Some(error), true) => span.fail(&error.reason),
         (None, true) => span.fail(&outcome.status.to_string()),
         (Some(error), false) => span.set("catena.reason", Attribute::Text(&error.reason)),
         (None, false) => {}
     }
+
     span.end();
     Some(span)
 }

@@ -77,10 +77,12 @@ impl<T> CheckedRules<T> {
             order.push((check.uses_alias, index));
         }
         order.sort_unstable();
+
         for (_, index) in order {
             let (key, methods, check) = parts(&mut rules[index]);
             let own = check.warnings.iter();
             warnings.extend(own.map(|(key, text)| (format!("{index}.{key}"), (*text).to_owned())));
+
             let mut rival = None;
             let mut claim = |method: Option<&Method>| {
                 let owner = *owners
@@ -89,12 +91,14 @@ impl<T> CheckedRules<T> {
                 rival = rival.or((owner != index).then_some(owner));
                 owner == index
             };
+
             applies[index] = if methods.is_empty() {
                 claim(None)
             } else {
                 methods.retain(|method| claim(Some(method)));
                 !methods.is_empty()
             };
+
             match rival {
                 None => {}
                 Some(rival) if check.uses_alias => warnings.push((
@@ -106,6 +110,7 @@ impl<T> CheckedRules<T> {
                 Some(rival) => return Err((rival, index)),
             }
         }
+
         let rules = rules.into_iter().zip(applies);
         let rules = rules.filter_map(|(rule, applies)| applies.then_some(rule));
         Ok(Self {
@@ -128,6 +133,7 @@ mod tests {
             let methods = Methods::parse(&names).unwrap();
             (RuleCheck::new(&path, &methods), methods.into_list(), path)
         });
+
         let checked = CheckedRules::new(rules.collect(), |(check, methods, path)| {
             (path.shape(), methods, check)
         })?;

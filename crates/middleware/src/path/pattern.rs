@@ -111,6 +111,7 @@ impl PathPattern {
             segments: Vec::new(),
             uses_alias: false,
         };
+
         let mut texts = text.strip_prefix('/')?.split('/').peekable();
         while let Some(text) = texts.next() {
             if pattern.segments.len() == SEGMENTS_MAX {
@@ -122,6 +123,7 @@ impl PathPattern {
             let segment = alias.or_else(|| Segment::parse(text))?;
             pattern.segments.push(segment);
         }
+
         let names: Vec<_> = pattern.names().collect();
         let mut numbered = names.iter().enumerate();
         let has_duplicate_name = numbered.any(|(index, name)| names[..index].contains(name));

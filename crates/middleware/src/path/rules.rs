@@ -196,6 +196,7 @@ mod tests {
             ("/users/me", &[Method::GET]),
             ("/users/{*rest}", &[Method::POST]),
         ]);
+
         let rules = rules.unwrap();
         for (method, path, expected) in [
             (Method::GET, "/", 0),

@@ -86,11 +86,13 @@ impl<'a> Spelling<'a> {
         if is_plain || !request.extensions().get().is_some_and(is_forwarded) {
             return Ok(Vec::new());
         }
+
         let other_paths = other_paths(path);
         if (other_methods.len() + 1) * (other_paths.len() + 1) > SPELLINGS_MAX {
             let cause = "services could read the method and the path in too many ways";
             return Err(Error::of(&reasons::INVALID_PATH).with_source(cause));
         }
+
         let mut spellings = Vec::new();
         let other_paths = other_paths.into_iter().map(Cow::Owned);
         for text in [Cow::Borrowed(path)].into_iter().chain(other_paths) {
@@ -136,6 +138,7 @@ fn other_methods<B>(request: &Request<B>) -> Vec<Method> {
             }
         }
     };
+
     for (name, value) in request.headers() {
         if is_override_header(name) {
             add(value.as_bytes());
@@ -146,6 +149,7 @@ fn other_methods<B>(request: &Request<B>) -> Vec<Method> {
             add(b"POST");
         }
     }
+
     let query = request.uri().query().into_iter();
     for pair in query.flat_map(|query| query.split(['&', ';'])) {
         if let Some((name, value)) = pair.split_once('=')
@@ -178,6 +182,7 @@ fn other_paths(path: &str) -> Vec<String> {
     if !path.contains([';', '%', '\\']) {
         return paths;
     }
+
     for change in PATH_CHANGES {
         let known = [path].into_iter().chain(paths.iter().map(String::as_str));
         for changed in known.map(change).collect::<Vec<_>>() {

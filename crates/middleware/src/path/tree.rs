@@ -128,6 +128,7 @@ mod tests {
             "/{shop}/new",
             "/items/{id}/parts",
         ];
+
         for (path, expected) in [
             (
                 "/items/new",

@@ -100,10 +100,12 @@ impl TrustedProxies {
             return remove_proxy_headers(request.headers_mut());
         }
         request.extensions_mut().insert(TrustedProxy(peer));
+
         let hops = self.hops(request.headers());
         if let Some(client) = hops.last() {
             request.extensions_mut().insert(Peer(*client));
         }
+
         let hops: Vec<_> = hops.iter().rev().map(|hop| hop.ip().to_string()).collect();
         match HeaderValue::try_from(hops.join(", ")) {
             Ok(value) if !value.is_empty() => request.headers_mut().insert(FORWARDED_FOR, value),
@@ -194,11 +196,13 @@ mod tests {
                 let value = HeaderValue::from_bytes(line.as_bytes()).unwrap();
                 request.headers_mut().append(FORWARDED_FOR, value);
             }
+
             let peer = peer.parse().unwrap();
             request.extensions_mut().insert(Peer(peer));
             proxies.resolve(&mut request);
             let Peer(found) = request.extensions().get().unwrap();
             assert_eq!(found.to_string(), client);
+
             let value = request.headers().get(FORWARDED_FOR);
             assert_eq!(value.map(|value| value.to_str().unwrap()), forwarded);
             assert_eq!(connection_address(request.extensions()), Some(peer));

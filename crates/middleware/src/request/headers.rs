@@ -19,6 +19,7 @@ pub fn address_value(address: IpAddr) -> Option<HeaderValue> {
     let IpAddr::V4(address) = address else {
         return HeaderValue::try_from(address.to_string()).ok();
     };
+
     let mut text = [b'.'; "255.255.255.255.".len()];
     let mut length = 0;
     for octet in address.octets() {

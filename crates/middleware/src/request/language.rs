@@ -44,6 +44,7 @@ impl Language {
         let Some(accepted) = headers.get(header::ACCEPT_LANGUAGE) else {
             return Self::of_process();
         };
+
         let accepted = accepted.to_str().unwrap_or_default();
         let mut best = (0, Self::of_process());
         for range in accepted.split(',') {
@@ -97,6 +98,7 @@ mod tests {
     #[test]
     fn the_preferred_language_is_selected() {
         use Language::{Chinese, English};
+
         for (accepted, language) in [
             ("", Chinese),
             ("en", English),

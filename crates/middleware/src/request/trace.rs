@@ -138,6 +138,7 @@ pub(crate) fn parent(headers: &HeaderMap) -> Option<SpanContext> {
     const B3: HeaderName = HeaderName::from_static("b3");
     const B3_TRACE: HeaderName = HeaderName::from_static("x-b3-traceid");
     const SW8: HeaderName = HeaderName::from_static("sw8");
+
     let header = |name: HeaderName| {
         if !contains(headers, &name) {
             return None;
@@ -146,6 +147,7 @@ pub(crate) fn parent(headers: &HeaderMap) -> Option<SpanContext> {
         let text = values.next()?.to_str().ok()?;
         values.next().is_none().then_some(text)
     };
+
     let w3c = header(TRACEPARENT).and_then(SpanContext::from_traceparent);
     let states = || {
         headers
@@ -154,6 +156,7 @@ pub(crate) fn parent(headers: &HeaderMap) -> Option<SpanContext> {
             .map(HeaderValue::as_bytes)
     };
     let w3c = w3c.map(|parent| parent.with_state(states()));
+
     let b3 = || {
         if let Some(text) = header(B3) {
             return SpanContext::from_b3(text);
@@ -207,6 +210,7 @@ mod tests {
             out.get(TRACESTATE)
                 .map(|state| state.to_str().unwrap().to_owned())
         };
+
         assert_eq!(sent(&["a=1,b=2", "", "c=3"]).unwrap(), "a=1,b=2,c=3");
         assert_eq!(
             [sent(&[]), sent(&[""]), sent(&["a=1", "b"])],

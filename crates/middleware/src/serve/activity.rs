@@ -288,17 +288,20 @@ mod tests {
             timeout(LIMIT * 2, &mut idle).await.is_err(),
             "reading the head"
         );
+
         let stream = activity.start_request();
         drop(activity.start_request());
         assert!(
             timeout(LIMIT * 5 / 2, &mut idle).await.is_err(),
             "responding"
         );
+
         drop(stream);
         assert!(
             timeout(LIMIT * 9 / 10, &mut idle).await.is_err(),
             "idle for a short time"
         );
+
         drop(activity.start_request());
         assert!(
             timeout(LIMIT * 9 / 10, &mut idle).await.is_err(),

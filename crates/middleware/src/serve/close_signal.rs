@@ -76,16 +76,19 @@ mod tests {
             let response = upgrade(request, close_signal.clone());
             async { Ok::<_, Infallible>(response.await) }
         });
+
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = serve(listener, service, ConnectionLimits::HTTP).unwrap();
         let mut client = TcpStream::connect(server.address()).await.unwrap();
         let request = b"GET / HTTP/1.1\r\nconnection: upgrade\r\nupgrade: greeting\r\n\r\n";
         client.write_all(request).await.unwrap();
+
         let mut received = Vec::new();
         while !received.ends_with(b"\r\n\r\nhi") {
             received.push(client.read_u8().await.unwrap());
         }
         close.cancel();
+
         let end = timeout(STEP_TIMEOUT, client.read_u8()).await;
         assert!(end.expect("the connection is still open").is_err());
     }

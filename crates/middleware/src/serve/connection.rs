@@ -66,6 +66,7 @@ pub(super) async fn serve_connection<S>(
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
+
     let (limits, tls, sends_pings) = (server.limits, &server.tls, server.sends_pings);
     let head_deadline = Instant::now() + limits.head;
     let over_tls = tls.is_some().then_some(OverTls);
@@ -86,10 +87,12 @@ pub(super) async fn serve_connection<S>(
             }
         }
     };
+
     let (peer_uri, peer_name) = match &stream {
         Either::Left(_plain) => (None, None),
         Either::Right(stream) => (PeerUri::of(stream), PeerName::of(stream)),
     };
+
     let activity = Arc::new(Activity::new());
     let closed = CancellationToken::new();
     let mut stream = TimedStream::new(
@@ -99,9 +102,11 @@ pub(super) async fn serve_connection<S>(
         head_deadline,
         closed.clone().drop_guard(),
     );
+
     let handler = service_fn(|request: Request<Incoming>| {
         let active = activity.start_request();
         activity.set_version(request.version());
+
         let has_body = !request.body().is_end_stream();
         let discards = has_body && discards_body(&request);
         let mut request = match request.version() {
@@ -110,6 +115,7 @@ pub(super) async fn serve_connection<S>(
             _ => request.map(|body| LingeringBody::wrap(activity.track_body(body), discards)),
         };
         request.extensions_mut().insert(Peer(peer));
+
         if let Some(over_tls) = over_tls {
             request.extensions_mut().insert(over_tls);
             if let Some(uri) = &peer_uri {
@@ -118,10 +124,12 @@ pub(super) async fn serve_connection<S>(
                 request.extensions_mut().insert(name.clone());
             }
         }
+
         let is_watched = !sends_pings
             && request.version() == Version::HTTP_2
             && Protocol::of(&request) == Protocol::Http;
         let read_timeout = is_watched.then_some(limits.write_idle);
+
         let is_last = request.version() < Version::HTTP_2 && server.is_draining.load(Relaxed);
         service
             .clone()
@@ -138,6 +146,7 @@ pub(super) async fn serve_connection<S>(
                 active.track(response)
             })
     });
+
     // In this set, the future is polled only when its own timer or signal fires, and not for each request.
     let mut shutdown =
         FuturesUnordered::from_iter([shutdown_requested(&stopping, &activity, limits.idle)]);
@@ -166,6 +175,7 @@ pub(super) async fn serve_connection<S>(
             ended.map(drop).map_err(BoxError::from)
         }
     };
+
     // An upgraded connection, such as a WebSocket, is still open after hyper has finished with it.
     tokio::select! {
         () = closed.cancelled() => {}

@@ -54,10 +54,12 @@ where
             Some(idle) => stream = idle,
             None => return Ok(()),
         }
+
         let since = Instant::now();
         if !wait_for_request(&mut stream, shutdown).await? {
             return Ok(());
         }
+
         patience = if since.elapsed() < BUSY_TIME {
             BUSY_TIME
         } else {
@@ -102,6 +104,7 @@ where
             is_closing = true;
             Pin::new(&mut connection).graceful_shutdown();
         }
+
         // hyper may yield just before it closes the connection, so it is polled twice.
         for _ in 0..2 {
             if connection.poll_unpin(cx)?.is_ready() {
@@ -110,6 +113,7 @@ where
             if is_closing || !activity.is_between_requests() {
                 return Poll::Pending;
             }
+
             // Requests do not restart the timer.
             while !patience.is_zero() {
                 ready!(timer.as_mut().poll(cx));
@@ -121,6 +125,7 @@ where
         }
         Poll::Ready(Ok(true))
     });
+
     let is_idle = is_idle.await?;
     Ok(connection.into_parts().filter(|_| is_idle).map(|parts| {
         let mut stream = parts.io.into_inner();

@@ -178,13 +178,16 @@ where
         sends_pings,
     } = options.into();
     let address = listener.local_addr()?;
+
     // The kernel reduces this backlog to its maximum.
     SockRef::from(&listener).listen(i32::MAX)?;
+
     // Connections inherit this from the listener.
     let keep_alive = TcpKeepalive::new().with_time(TCP_KEEPALIVE);
     SockRef::from(&listener).set_tcp_keepalive(&keep_alive.with_interval(TCP_KEEPALIVE))?;
     #[cfg(target_os = "linux")]
     SockRef::from(&listener).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
+
     let stopping = CancellationToken::new();
     let is_draining = Arc::new(AtomicBool::new(false));
     let server = Arc::new(Server {
@@ -193,6 +196,7 @@ where
         sends_pings,
         is_draining: is_draining.clone(),
     });
+
     let task = spawn(run(listener, service, server, threads, stopping.clone()));
     Ok(ServerHandle {
         address,
@@ -226,6 +230,7 @@ async fn run<S>(
         let thread = (threads == Threads::PerCore).then(Thread::least_loaded);
         let thread = thread.flatten();
         let runtime = thread.as_ref().map(|thread| thread.runtime.clone());
+
         let connection = async move {
             let _held = (permit, thread);
             match TcpStream::from_std(stream) {
@@ -235,6 +240,7 @@ async fn run<S>(
         };
         connections.spawn_on(connection, &runtime.unwrap_or_else(Handle::current));
     };
+
     loop {
         let accepted = async {
             let permit = slots.clone().acquire_owned().await;
@@ -243,12 +249,14 @@ async fn run<S>(
             let accepted = accepted.and_then(|(stream, peer)| Ok((stream.into_std()?, peer)));
             (accepted, permit)
         };
+
         let (accepted, permit) = tokio::select! {
             biased;
             () = stopping.cancelled() => break,
             Some(_ended) = connections.join_next() => continue,
             accepted = accepted => accepted,
         };
+
         match accepted {
             Ok(accepted) => start(&mut connections, accepted, permit.ok()),
             Err(error) => {
@@ -257,6 +265,7 @@ async fn run<S>(
             }
         }
     }
+
     // Closing the listener resets the connections in its backlog, whose clients may have sent requests.
     if let Ok(listener) = listener.into_std() {
         while let Ok(permit) = slots.clone().try_acquire_owned()
@@ -266,6 +275,7 @@ async fn run<S>(
             start(&mut connections, (stream, peer), Some(permit));
         }
     }
+
     let drained = tokio::time::timeout(server.limits.drain, async {
         while connections.join_next().await.is_some() {}
     });

@@ -95,6 +95,7 @@ async fn time_limits_apply_to_bytes_that_arrive_with_the_previous_request() {
         idle: limit,
         ..ConnectionLimits::HTTP
     };
+
     for (rest, is_refused) in [("\r\n", false), ("GET /ha", true)] {
         let (_server, mut client) = start_with(limits).await;
         let request = format!("GET / HTTP/1.1\r\n\r\n{rest}");
@@ -174,6 +175,7 @@ async fn unread_uploads_leave_room_for_other_requests_of_their_connection() {
     let echo = service_fn(async |request: Request<Body>| {
         Ok::<_, Infallible>(Response::new(request.into_body()))
     });
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = serve_on(
         Threads::PerCore,
@@ -183,11 +185,13 @@ async fn unread_uploads_leave_room_for_other_requests_of_their_connection() {
         None,
     )
     .unwrap();
+
     let client = TokioIo::new(TcpStream::connect(server.address()).await.unwrap());
     let mut builder = http2::Builder::new(TokioExecutor::new());
     let handshake = builder.initial_stream_window_size(1000).handshake(client);
     let (mut sender, connection) = handshake.await.unwrap();
     spawn(connection);
+
     let mut send = async |body| {
         let request = Request::post(format!("http://{}/", server.address())).body(body);
         sender.send_request(request.unwrap()).await.unwrap()
@@ -196,6 +200,7 @@ async fn unread_uploads_leave_room_for_other_requests_of_their_connection() {
     for _ in 0..50 {
         unread.push(send(Body::from(vec![0; 1 << 20])).await);
     }
+
     let sent = vec![1; 100_000];
     let echoed = send(Body::from(sent.clone())).await.into_body().collect();
     let echoed = timeout(STEP_TIMEOUT, echoed).await.unwrap().unwrap();
@@ -211,6 +216,7 @@ async fn no_byte_is_lost_or_misread_while_a_connection_is_idle() {
         ("eam HTTP/1.1\r\n\r\n", "part\r\n0\r\n\r\n"),
         ("GET / HTTP/1.1\r\n\r\n", "GMT\r\n\r\n"),
     ];
+
     for (request, end) in steps {
         client.write_all(request.as_bytes()).await.unwrap();
         let mut response = Vec::new();
@@ -223,6 +229,7 @@ async fn no_byte_is_lost_or_misread_while_a_connection_is_idle() {
             );
         }
     }
+
     let last = exchange(
         &mut client,
         b"GET /refuse HTTP/1.1\r\nconnection: close\r\n\r\n",
@@ -238,6 +245,7 @@ async fn a_body_that_arrives_after_its_response_is_no_request() {
         sender.try_send(request.into_body()).unwrap();
         async { Ok::<_, Infallible>(Response::new(Body::empty())) }
     });
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = serve_on(
         Threads::Shared,
@@ -247,12 +255,14 @@ async fn a_body_that_arrives_after_its_response_is_no_request() {
         None,
     )
     .unwrap();
+
     let mut client = TcpStream::connect(server.address()).await.unwrap();
     let body = "GET / HTTP/1.1\r\n\r\n";
     let head = format!("POST / HTTP/1.1\r\ncontent-length: {}\r\n\r\n", body.len());
     client.write_all(head.as_bytes()).await.unwrap();
     client.peek(&mut [0]).await.unwrap();
     client.write_all(body.as_bytes()).await.unwrap();
+
     let received = bodies.recv().await.unwrap().collect().await;
     assert_eq!(received.unwrap().to_bytes(), body);
 }

@@ -167,11 +167,13 @@ impl TimedStream {
             self.check_open()?;
             return Poll::Pending;
         }
+
         let limit = self.limits.head;
         let timer = self
             .head_timer
             .get_or_insert_with(|| Box::pin(sleep(limit)));
         ready!(timer.as_mut().poll(cx));
+
         // The connection is closed in any case, even if this write fails.
         let response = early_response(&reasons::REQUEST_TIMEOUT);
         let _written = Pin::new(&mut self.stream).poll_write(cx, response.as_bytes());
@@ -259,6 +261,7 @@ impl AsyncWrite for TimedStream {
             let is_upgraded = this.preface.is_http1() && this.activity.is_responding();
             this.linger = (!is_upgraded).then(|| Linger::start(this.is_client_slow));
         }
+
         if let Some(linger) = &mut this.linger {
             ready!(linger.poll(&mut this.stream, cx));
         }

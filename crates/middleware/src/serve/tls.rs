@@ -172,6 +172,7 @@ impl ServerTls {
                 "the client does not use TLS: it sent plain HTTP",
             ));
         }
+
         let config = Arc::clone(&self.config);
         let config = spawn_blocking(move || config.load()).await?;
         let acceptor = TlsAcceptor::from(config.map_err(io::Error::other)?);
@@ -248,9 +249,11 @@ mod tests {
             ServerTlsFiles::from_settings("--tls", certificate, key, client_ca)
         };
         assert_eq!(files("", "", ""), Ok(None));
+
         let all = files("a", "b", "c").unwrap().unwrap();
         assert_eq!(all.paths(), ["a", "b", "c"].map(PathBuf::from));
         assert_eq!(files("a", "b", "").unwrap().unwrap().client_ca, None);
+
         for (certificate, key) in [("a", ""), ("", "b")] {
             let error = files(certificate, key, "c").unwrap_err();
             assert!(
@@ -258,6 +261,7 @@ mod tests {
                 "{error}"
             );
         }
+
         let error = files("", "", "c").unwrap_err();
         assert!(
             error.starts_with("--tls-client-ca has no effect"),
@@ -277,6 +281,7 @@ mod tests {
             })
         };
         open("a.pem", "a.key", Some("b.pem")).unwrap();
+
         for (certificate, key, client_ca, unusable, reason) in [
             ("c.pem", "a.key", None, "c.pem", "No such file"),
             ("a.key", "a.key", None, "a.key", "it has no certificate"),

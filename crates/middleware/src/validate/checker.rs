@@ -85,12 +85,14 @@ mod tests {
         checker.text(&fields::NAME, Some("  "));
         checker.text(&fields::EMAIL, None);
         checker.integer(&fields::age(18), Some(17));
+
         let error = checker.finish().unwrap_err();
         let violations: Vec<String> = error
             .violations()
             .iter()
             .map(Violation::to_string)
             .collect();
+
         assert_eq!(
             violations,
             [

@@ -18,6 +18,7 @@ mod tests {
     #[test]
     fn ids_are_parsed_in_canonical_form_only() {
         assert_eq!(parse_id("9223372036854775807").unwrap(), i64::MAX);
+
         for text in [
             "",
             "0",

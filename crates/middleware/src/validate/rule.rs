@@ -135,6 +135,7 @@ mod tests {
         ] {
             assert!(is_email(good), "{good}");
         }
+
         let long = format!("{}@example.com", "a".repeat(65));
         for bad in [
             "",
@@ -173,6 +174,7 @@ mod tests {
     #[test]
     fn every_rule_has_messages_in_both_languages() {
         use Rule::{Email, Gte, Lte, MaxChars, NotBlank, Printable, Required};
+
         for rule in [
             Required,
             NotBlank,

@@ -83,6 +83,7 @@ pub fn read(
             .map_err(|error| invalid(format!("{METADATA_FILE} is not valid: {error}")))?,
         None => Metadata::default(),
     };
+
     let (mut documents, mut others, mut paths) = (Vec::new(), Vec::new(), HashMap::new());
     // The others are directories and metadata, also that of macOS.
     let is_document = |path: &str| {
@@ -92,11 +93,13 @@ pub fn read(
             || path.starts_with("__MACOSX/")
             || path.ends_with("/.DS_Store"))
     };
+
     for (path, content) in files.into_iter().filter(|(path, _)| is_document(path)) {
         let Some((group, doc)) = path.split_once('/').filter(|(_, doc)| !doc.contains('/')) else {
             others.push(format!("the file {path:?} is not named GROUP/DATA_ID"));
             continue;
         };
+
         let described = metadata
             .iter()
             .find(|it| it.group == group && it.data_id == doc);
@@ -106,6 +109,7 @@ pub fn read(
             comment: described.and_then(|it| it.desc.clone()).unwrap_or_default(),
             ..Change::default()
         };
+
         let app_name = |name: &str| described.filter(|_| name == "appName")?.app_name.clone();
         let attributes = attributes(described.and_then(|it| it.kind.as_deref()), &mut {
             app_name
@@ -152,6 +156,7 @@ pub fn write(documents: &[Document], modules: &[&str]) -> io::Result<Vec<u8>> {
             app_name: attributes.get("appName").cloned(),
         });
     }
+
     let metadata = serde_yaml_ng::to_string(&Metadata { metadata }).map_err(io::Error::other)?;
     files.push((METADATA_FILE.to_owned(), metadata.as_bytes()));
     zip::write(&files)
@@ -170,6 +175,7 @@ mod tests {
             comment: "the first".to_owned(),
             ..Change::default()
         };
+
         let name = DocumentName::new("dev", "default_group", "订单").unwrap();
         let attributes = attributes(Some("yaml"), &mut |name| {
             (name == "appName").then(|| "shop".to_owned())

@@ -76,6 +76,7 @@ mod tests {
             let peer = "[::ffff:10.0.0.9]:1234".parse().unwrap();
             address(&headers.collect(), Some(peer)).map(|address| address.to_string())
         };
+
         for (headers, expected) in [
             (&[][..], Some("10.0.0.9")),
             (&[("x-real-ip", "192.0.2.7")], Some("192.0.2.7")),

@@ -47,6 +47,7 @@ pub(super) async fn get(
             Version::V3 => NOT_FOUND.response(StatusCode::OK),
         });
     };
+
     let mut headers = headers::of(&found);
     let data = match params.version {
         Version::V1 => return Ok((headers, found.content).into_response()),
@@ -57,6 +58,7 @@ pub(super) async fn get(
             "lastModified": found.at_ms, "encryptedDataKey": "", "tag": tag, "beta": matches!(found.audience, Audience::Beta(_)),
         }),
     };
+
     headers.remove(http::header::CONTENT_TYPE);
     Ok((headers, params.version.reply(data)).into_response())
 }
@@ -128,6 +130,7 @@ impl Nacos {
         if !is_built_in(name.app().app(), &self.modules) {
             center = center.for_other_programs(request.attributes);
         }
+
         let format = request
             .kind
             .and_then(|kind| format_of_type(&kind, name.doc()));
@@ -143,12 +146,14 @@ impl Nacos {
             };
             return publish_for_some(&center, name, &rule, &gray).await;
         }
+
         let change = Change {
             content: request.content.into(),
             format,
             author: request.author.unwrap_or_default(),
             comment: request.comment.unwrap_or_default(),
         };
+
         // As in Nacos, a missing document meets every condition. Dubbo creates its documents so.
         let is_expected = |content: Option<&[u8]>| match (content, &request.expected_md5) {
             (Some(content), Some(expected)) => md5(content).eq_ignore_ascii_case(expected),
@@ -227,6 +232,7 @@ async fn delete_document(nacos: &Nacos, mut params: Params, is_beta: bool) -> Re
             return Err(refused(condition, "is not supported for deletions"));
         }
     }
+
     let rule = match Audience::parse(&mut params)?.into_rule() {
         Some(_) if is_beta => return Err(refused("tag", "cannot be combined with beta")),
         Some((rule, _)) => Some(rule),

@@ -26,9 +26,11 @@ pub(super) fn of(version: &ClientVersion) -> HeaderMap {
     add("content-md5", &version.md5);
     add("config-type", version.kind);
     add("cache-control", "no-cache,no-store");
+
     if version.at_ms > 0 {
         add(header::LAST_MODIFIED.as_str(), &http_date(version.at_ms));
     }
+
     match &version.audience {
         Audience::All => {}
         Audience::Beta(_) => add("isbeta", "true"),
@@ -63,17 +65,20 @@ fn http_date(at_ms: u64) -> String {
     const MONTHS: [&str; 12] = [
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
     ];
+
     let at = Duration::from_millis(at_ms);
     let weekday = DAYS
         .iter()
         .cycle()
         .nth((at.as_secs() / 86_400 % 7) as usize);
+
     // `2026-12-31T23:59:59.000000Z`
     let text = timestamp(at);
     let (date, time) = text.split_once('T').unwrap_or_default();
     let [year, month, day] = date.splitn(3, '-').collect::<Vec<_>>()[..] else {
         return String::new();
     };
+
     let month = month
         .parse::<usize>()
         .ok()

@@ -36,6 +36,7 @@ struct Record {
 async fn records(nacos: &Nacos, name: &DocumentName) -> Result<Vec<Record>> {
     let mut entries = optional(nacos.center.history_entries(name).await)?.unwrap_or_default();
     entries.retain(|entry| entry.meta.version > 0);
+
     let author = |verified: Option<&VerifiedAuthor>, claim: &str| {
         verified.map_or(claim.to_owned(), ToString::to_string)
     };
@@ -49,6 +50,7 @@ async fn records(nacos: &Nacos, name: &DocumentName) -> Result<Vec<Record>> {
             author: author(deletion.verified_author.as_ref(), &deletion.author),
             entry: entry.clone(),
         }));
+
         let replaced = entries
             .get(index + 1)
             .filter(|earlier| earlier.deletions.is_empty());
@@ -74,6 +76,7 @@ impl Record {
             version,
             attributes: self.entry.attributes.clone(),
         };
+
         let time = format!("{:.23}+00:00", timestamp(Duration::from_millis(self.at_ms)));
         let fields = json!({
             "id": self.id.to_string(), "lastId": -1, "opType": self.kind, "srcUser": self.author, "srcIp": "",
@@ -124,6 +127,7 @@ async fn with_content(nacos: &Nacos, mut params: Params, id: Option<u64>) -> Res
     else {
         return Ok(NOT_FOUND.response(StatusCode::NOT_FOUND));
     };
+
     let content = nacos
         .center
         .version(&name, record.entry.meta.version)

@@ -79,17 +79,20 @@ pub(super) async fn listen(
     for document in &documents {
         params.rights.check_document(&document.name)?;
     }
+
     let wait = wait_time(&headers)?;
     let no_wait = headers.get("long-pulling-timeout-no-hangup");
     if no_wait.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true")) {
         let changed = changed(&nacos, &client, documents.iter()).await?;
         return Ok(url_encode(&changed).into_response());
     }
+
     // Long polls have a limit of their own, and count towards that of all requests that stay open.
     let _long_poll_permit = nacos
         .waiting
         .try_acquire()
         .map_err(|_full| Error::of(&reasons::OVERLOADED))?;
+
     let _open_request_permit = long_requests::acquire_permit()?;
     let changed = tokio::select! {
         changed = timeout(wait, wait_for_change(&nacos, &client, &documents)) => {
@@ -114,6 +117,7 @@ fn wait_time(headers: &HeaderMap) -> Result<Duration> {
         }
         None => TIMEOUT,
     };
+
     Ok(expected
         .saturating_sub(RESPONSE_MARGIN)
         .clamp(WAIT_MIN, WAIT_MAX))
@@ -129,6 +133,7 @@ fn parse(nacos: &Nacos, text: &str) -> Result<Vec<ClientDocument>> {
     });
     let decoded = decoded.transpose()?;
     let text = decoded.as_deref().unwrap_or(text);
+
     let mut documents = Vec::new();
     for entry in text.split(ENTRY_END).filter(|entry| !entry.is_empty()) {
         let fields: Vec<_> = entry.split(FIELD_END).collect();
@@ -137,10 +142,12 @@ fn parse(nacos: &Nacos, text: &str) -> Result<Vec<ClientDocument>> {
             [doc, group, md5, tenant] => (doc, group, md5, tenant),
             _ => return Err(malformed("words", "an entry must have three or four fields").into()),
         };
+
         // No document can have an invalid name. As in Nacos, the response is about the others.
         let Ok(name) = nacos.document(Version::V1, doc, group, tenant) else {
             continue;
         };
+
         let entry = match tenant {
             "" => format!("{doc}{FIELD_END}{group}{ENTRY_END}"),
             tenant => format!("{doc}{FIELD_END}{group}{FIELD_END}{tenant}{ENTRY_END}"),
@@ -201,12 +208,14 @@ async fn wait_for_change(
                 vacant.insert(nacos.center.watch_contents(app).await?);
             }
         }
+
         let mut found = changed(nacos, client, documents.iter()).await?;
         while found.is_empty() {
             if watches.is_empty() {
                 // The client listens to no documents, so the request waits until it times out.
                 std::future::pending::<()>().await;
             }
+
             let next = watches
                 .iter_mut()
                 .map(|(app, watch)| Box::pin(async move { (*app, watch.next().await) }));
@@ -218,11 +227,13 @@ async fn wait_for_change(
                     break;
                 }
             };
+
             let affected = documents.iter().filter(|document| {
                 document.name.app() == app && names.contains(document.name.doc())
             });
             found = changed(nacos, client, affected).await?;
         }
+
         if !found.is_empty() {
             return Ok(found);
         }
@@ -246,6 +257,7 @@ mod tests {
                 .ok()
                 .map(|wait| wait.as_millis())
         };
+
         for (value, expected) in [
             (None, Some(29_500)),
             (Some("30000"), Some(29_500)),

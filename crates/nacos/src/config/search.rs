@@ -125,6 +125,7 @@ impl Found {
         let tenant = Some(name.app().ns())
             .filter(|ns| **ns != *nacos.public)
             .unwrap_or(version.name("", PUBLIC));
+
         let given = |text| Some(text).filter(|text: &&String| !text.is_empty());
         json!({
             "id": id(name), "dataId": name.doc(),
@@ -160,6 +161,7 @@ impl Nacos {
         let query = Query::take(params);
         let namespace = namespace(&self.public, &query.tenant);
         params.rights.check_documents(namespace)?;
+
         let mut names = Vec::new();
         for name in self.names(namespace).await? {
             if is_like(name.doc(), &query.doc)
@@ -261,6 +263,7 @@ pub(super) async fn describe_beta(
             json!({"betaIps": addresses, "grayName": "beta", "grayRule": rule.to_string()}),
         )
     });
+
     Ok(match beta.is_some() || version == Version::V1 {
         true => version.report("query beta ok", beta.into()),
         false => NOT_FOUND.response(StatusCode::NOT_FOUND),

@@ -25,6 +25,7 @@ pub(super) async fn export(State(nacos): State<Nacos>, mut params: Params) -> Re
             .map(|it| Document::new(it.name, it.version, it.attributes)),
     );
     let written = spawn_blocking(move || archive::write(&documents, &nacos.modules)).await;
+
     let headers = [
         (header::CONTENT_TYPE, "application/zip"),
         (
@@ -49,6 +50,7 @@ pub(super) async fn import(State(nacos): State<Nacos>, mut params: Params) -> Re
         nacos.modules.clone(),
     );
     params.rights.check_documents(&namespace)?;
+
     let (expected, aborts) = match params
         .take_optional("policy")
         .map(|it| it.to_ascii_uppercase())
@@ -59,6 +61,7 @@ pub(super) async fn import(State(nacos): State<Nacos>, mut params: Params) -> Re
         Some("OVERWRITE") => (ExpectedVersion::Any, false),
         Some(_) => return Err(refused("policy", "must be ABORT, SKIP or OVERWRITE")),
     };
+
     let file = params
         .form
         .take_file()
@@ -68,6 +71,7 @@ pub(super) async fn import(State(nacos): State<Nacos>, mut params: Params) -> Re
         .map_err(Error::internal)?;
     let (documents, others) =
         read.map_err(|error| refused("file", &format!("is no archive of Nacos: {error}")))?;
+
     let (mut published, mut skipped, mut failed, mut has_aborted) =
         (0, Vec::new(), Vec::new(), false);
     for Document {
@@ -81,6 +85,7 @@ pub(super) async fn import(State(nacos): State<Nacos>, mut params: Params) -> Re
             skipped.push(item);
             continue;
         }
+
         let center = nacos
             .center
             .acting_as(params.verified_author.clone())
@@ -96,6 +101,7 @@ pub(super) async fn import(State(nacos): State<Nacos>, mut params: Params) -> Re
             }
         }
     }
+
     let mut result = json!({"succCount": published, "skipCount": skipped.len(), "unrecognizedCount": others.len()});
     let others = others
         .iter()

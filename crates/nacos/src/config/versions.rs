@@ -80,6 +80,7 @@ impl Versions {
         if self.rules.is_empty() {
             return None;
         }
+
         let address = client.address.map(|it| it.to_string()).unwrap_or_default();
         let beta = self.rules.get(BETA_RULE);
         if let Some(beta) = beta.filter(|beta| beta.matches.ids.contains(&address)) {
@@ -90,6 +91,7 @@ impl Versions {
         {
             return Some((Audience::Tag(tag.to_owned()), tagged));
         }
+
         // The address decides about a percentage, because the id changes with each connection.
         let identity = Identity {
             instance: address,
@@ -99,6 +101,7 @@ impl Versions {
             let is_listed = |id| gray.matches.ids.contains(id);
             tag.is_none() && (gray.is_for(name, &identity) || client.id.iter().any(is_listed))
         });
+
         // `max_by_key` returns the last maximum, hence the reversed order.
         let (_, gray) = matching.rev().max_by_key(|(_, gray)| gray.priority)?;
         Some((Audience::All, gray))

@@ -116,6 +116,7 @@ pub(super) async fn query(call: &Call<'_>) -> Result<Option<Fields>> {
     let tag = given(request.tag);
     let select = |versions: &Versions| versions.of(&call.connection.client, tag.as_deref());
     let last_known = || call.state.feeds.get(&name)?.read(select);
+
     let is_store_up = call.state.app.registry().is_store_up();
     let version = match (!is_store_up).then(last_known).flatten() {
         Some(version) => version,
@@ -125,13 +126,16 @@ pub(super) async fn query(call: &Call<'_>) -> Result<Option<Fields>> {
             Err(_late) => last_known().ok_or_else(|| Error::of(&reasons::UNAVAILABLE))?,
         },
     };
+
     let Some(version) = version else {
         return Ok(None);
     };
+
     // The client would get other bytes, whose digest never matches.
     let content = std::str::from_utf8(&version.content).map_err(|_other| {
         Error::new(422, "CONFIG_UNREADABLE", format!("{name} is not in UTF-8"))
     })?;
+
     // There is no field `tag`: it is a text for some clients, and a boolean for others.
     let fields = Fields::default()
         .with("content", content)
@@ -157,6 +161,7 @@ pub(super) async fn publish(call: &Call<'_>) -> Result<Fields> {
     if take("encryptedDataKey").is_some() {
         return Err(refused("encryptedDataKey", "is not supported here"));
     }
+
     let kind = take("type");
     let publication = Publication {
         audience: Audience::new(take("betaIps"), take("tag"))?,
@@ -168,6 +173,7 @@ pub(super) async fn publish(call: &Call<'_>) -> Result<Fields> {
         verified_author: call.author(&rights),
         comment: take("desc"),
     };
+
     call.state.documents.publish(&name, publication).await?;
     Ok(Fields::default())
 }
@@ -200,6 +206,7 @@ pub(super) async fn listen(call: &Call<'_>) -> Result<Fields> {
             call.connection.records.remove(&name);
             continue;
         }
+
         rights.check_document(&name)?;
         let md5: String = md5
             .unwrap_or_default()
@@ -208,6 +215,7 @@ pub(super) async fn listen(call: &Call<'_>) -> Result<Fields> {
             .collect();
         listened.push((subscribe(call, &document, name, &md5)?, document, md5));
     }
+
     let deadline = Instant::now() + STORE_WAIT;
     let mut changed = Vec::new();
     for (feed, document, md5) in listened {
@@ -241,15 +249,18 @@ fn subscribe(
     let feed = state
         .feeds
         .get_or_create(&name, || Ok(state.documents.follow(&name)))?;
+
     let mut subscriptions = connection.documents.lock();
     if let Some(subscription) = subscriptions.get(document) {
         subscription.md5.send_replace(md5.to_owned());
         return Ok(feed);
     }
+
     let permit = state.admit_subscription(subscriptions.len())?;
     connection
         .records
         .add(&name, state.keys(KeyKind::Listeners, name.app().ns())?);
+
     let (md5, client_md5) = watch::channel(md5.to_owned());
     let pusher = Pusher {
         document: document.clone(),
@@ -261,6 +272,7 @@ fn subscribe(
         outbox: connection.outbox.clone(),
         records: connection.records.clone(),
     };
+
     let subscription = DocumentSubscription {
         md5,
         _task: AbortOnDropHandle::new(spawn(pusher.run())),
@@ -301,6 +313,7 @@ impl Pusher {
                 }
                 current => current.is_some(),
             };
+
             if is_outdated && is_due {
                 let [doc, group, tenant] = self.document.names();
                 let fields = Fields::default()
@@ -311,6 +324,7 @@ impl Pusher {
                     .push("ConfigChangeNotifyRequest", || Some(fields))
                     .await;
             }
+
             is_due = tokio::select! {
                 Ok(()) = self.changes.changed() => true,
                 Ok(()) = self.client_md5.changed() => false,

@@ -121,6 +121,7 @@ impl Connection {
             id: Some(id.clone()),
             ..Client::default()
         };
+
         for (name, value) in setup.labels.unwrap_or_default() {
             if name.eq_ignore_ascii_case("vipserver-tag") {
                 client.tag = given(value);
@@ -128,6 +129,7 @@ impl Connection {
                 client.labels.insert(name.to_owned(), value);
             }
         }
+
         Self {
             client: Arc::new(client),
             outbox,
@@ -181,6 +183,7 @@ impl Connection {
                     None => std::future::pending().await,
                 }
             };
+
             tokio::select! {
                 biased;
                 _ = identities.changed() => {}
@@ -244,11 +247,13 @@ pub(super) async fn serve(
     let Some(entry) = set_up(state, peer, &first, outbox) else {
         return EndedBy::Gateway;
     };
+
     let Entry {
         state, connection, ..
     } = &entry;
     let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         tokio::select! {
             message = messages.message() => match message {
@@ -280,12 +285,14 @@ fn set_up(state: Arc<State>, peer: SocketAddr, first: &Payload, outbox: Outbox) 
         }
         connections.insert(peer, connection.clone());
     }
+
     if negotiates {
         let abilities =
             json!({"supportPersistentInstanceByGrpc": true, "fuzzyWatch": false, "lock": false});
         let fields = Fields::default().with("abilityTable", abilities);
         connection.outbox.try_push("SetupAckRequest", fields);
     }
+
     Some(Entry {
         state,
         peer,

@@ -136,6 +136,7 @@ impl LeasedKeys {
             renew_at: Instant::now(),
             audit_at: Instant::now(),
         };
+
         let task = closing.clone().run_until_cancelled_owned(writer.run());
         Self {
             shared,
@@ -154,6 +155,7 @@ impl LeasedKeys {
                 .try_acquire_many_owned(bytes.try_into().ok()?)
                 .ok()
         });
+
         let permits: Vec<_> = permits.collect::<Option<_>>().ok_or_else(|| {
             let message = format!(
                 "the clients of a gateway can register {} MiB",
@@ -161,10 +163,12 @@ impl LeasedKeys {
             );
             Error::of(&TOO_MANY_INSTANCES).with_message(message)
         })?;
+
         let mut table = self.shared.table.lock();
         let mut claims = Vec::with_capacity(entries.len());
         for ((key, value), permit) in entries.into_iter().zip(permits) {
             table.last_id += 1;
+
             // Copies do not keep the spare capacity of the strings.
             let [key, value] = [key, value].map(|text| Bytes::copy_from_slice(text.as_bytes()));
             let id = table.last_id;
@@ -174,6 +178,7 @@ impl LeasedKeys {
                 .or_insert_with(|| Vec::with_capacity(1))
                 .push((id, value));
             table.enqueue(&key, Condition::Always);
+
             claims.push(Claim {
                 keys: self.clone(),
                 key,
@@ -181,6 +186,7 @@ impl LeasedKeys {
                 _bytes: permit,
             });
         }
+
         self.shared.changed.notify_one();
         Ok(claims)
     }
@@ -209,6 +215,7 @@ impl Drop for Claim {
         let Some(claims) = table.claims.get_mut(&self.key) else {
             return;
         };
+
         let was_applied = claims.last().is_some_and(|(id, _)| *id == self.id);
         claims.retain(|(id, _)| *id != self.id);
         if claims.is_empty() {
@@ -279,6 +286,7 @@ impl Write {
             ),
             None => (request::delete(key()).op(), Condition::Own),
         };
+
         let compare = match condition {
             Condition::Always => return op,
             Condition::Absent => request::absent(key()),
@@ -288,6 +296,7 @@ impl Write {
                 ..request::absent(key())
             },
         };
+
         let txn = TxnRequest {
             compare: vec![compare],
             success: vec![op],
@@ -341,6 +350,7 @@ impl Writer {
         if self.batch.is_empty() {
             self.batch = self.shared.table.lock().take_batch();
         }
+
         if !self.batch.is_empty() {
             // A store that is full refuses puts, but the instances of dead clients must go.
             let deleted = self.write(lease, false).await?;
@@ -348,6 +358,7 @@ impl Writer {
             let count = std::mem::take(&mut self.batch).len();
             self.report(count as u64, refusal);
         }
+
         if Instant::now() >= self.audit_at {
             self.audit_at = Instant::now() + AUDIT_INTERVAL;
             let request = LeaseTimeToLiveRequest {
@@ -390,6 +401,7 @@ impl Writer {
         if txn.success.is_empty() {
             return Ok(None);
         }
+
         match self.kv.txn(txn).await {
             Err(error) if error.is_transient() || error.is_lease_not_found() => Err(error),
             written => Ok(written.err()),

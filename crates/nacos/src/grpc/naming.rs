@@ -103,15 +103,18 @@ pub(super) async fn register(call: &Call<'_>) -> Result<Fields> {
             ));
         }
     };
+
     if instances.len() > BATCH_MAX {
         return Err(refused(
             "instances",
             &format!("must be at most {BATCH_MAX}"),
         ));
     }
+
     let rights = call.rights(route).await?;
     let service = request.service(call, &rights)?;
     rights.check_registration(service.name.as_str())?;
+
     let is_persistent = |json: &&Value| {
         json["ephemeral"] == false || call.payload.kind() == "PersistentInstanceRequest"
     };
@@ -125,6 +128,7 @@ pub(super) async fn register(call: &Call<'_>) -> Result<Fields> {
             return Ok(Fields::default().with("type", action));
         }
     }
+
     let instances = described_instances(&service, instances)?;
     let entries = instances.into_iter().map(|mut instance| {
         (instance.epoch, instance.registered_at_ms) = call.connection.epoch;
@@ -132,6 +136,7 @@ pub(super) async fn register(call: &Call<'_>) -> Result<Fields> {
         Ok((key, native_value(&instance)?))
     });
     let entries = entries.collect::<Result<_>>()?;
+
     let keys = call.state.keys(KeyKind::Instances, &service.namespace)?;
     let claims = keys.claim(entries)?;
     match claims.is_empty() {
@@ -158,6 +163,7 @@ pub(super) async fn subscribe(call: &Call<'_>) -> Result<Fields> {
             &format!("must have at most {CLUSTERS_BYTES_MAX} bytes"),
         ));
     }
+
     let feed = call.state.naming.follow(&service)?;
     {
         let key = (service, clusters.to_owned());
@@ -173,6 +179,7 @@ pub(super) async fn subscribe(call: &Call<'_>) -> Result<Fields> {
             subscriptions.insert(key, subscription);
         }
     }
+
     Ok(service_info(call, &feed, request.filter())
         .await?
         .with("message", "success"))
@@ -189,10 +196,12 @@ pub(super) async fn list(call: &Call<'_>) -> Result<Fields> {
     let request: Request = call.payload.parse()?;
     let namespace = request.namespace(call, &call.rights(LIST_SERVICES).await?)?;
     check_selector(given(request.selector).as_deref())?;
+
     let page = Page {
         number: request.page_no,
         size: request.page_size,
     };
+
     let group = request.group_name.unwrap_or_default();
     let (count, names) = call
         .state
@@ -226,6 +235,7 @@ async fn push(feed: Arc<Feed<Hosts>>, clusters: String, outbox: Outbox) {
         clusters: &clusters,
         is_healthy_only: false,
     };
+
     let mut changes = feed.changes();
     let mut repeat = pin!(sleep(REPEAT_AFTER).fuse());
     loop {
@@ -236,6 +246,7 @@ async fn push(feed: Arc<Feed<Hosts>>, clusters: String, outbox: Outbox) {
                 .map(|hosts| fields(hosts, filter))
         };
         outbox.push("NotifySubscriberRequest", current).await;
+
         tokio::select! {
             changed = changes.changed() => if changed.is_err() {
                 return;

@@ -219,6 +219,7 @@ async fn respond(
     if payload.kind() == "ServerCheckRequest" {
         return check_server(state, peer);
     }
+
     let Some(connection) = find_connection(state, peer).await else {
         // For the clients for Go and Python, a health check with a code from 300 to 399 has succeeded.
         let is_health_check = payload.kind() == "HealthCheckRequest";
@@ -230,6 +231,7 @@ async fn respond(
         return Payload::error(code, "the connection has no stream");
     };
     connection.mark_alive();
+
     let call = &Call {
         state,
         connection: &connection,
@@ -237,6 +239,7 @@ async fn respond(
         hosts,
         extensions: &extensions,
     };
+
     let (kind, result) = match payload.kind() {
         "HealthCheckRequest" => ("HealthCheckResponse", Ok(Fields::default())),
         "InstanceRequest" | "PersistentInstanceRequest" => {
@@ -258,6 +261,7 @@ async fn respond(
         ),
         _ => return Payload::error(UNKNOWN_REQUEST, "this type of request is not supported"),
     };
+
     match result.map_err(Error::from) {
         Ok(fields) => Payload::success(kind, fields),
         Err(error) => {

@@ -70,6 +70,7 @@ pub(super) async fn instances(
         wanted.as_ref().is_none_or(|name| name == cluster(it))
             && (!is_healthy_only || it.status == Status::Up)
     });
+
     let hosts = Vec::from_iter(
         instances
             .iter()
@@ -86,12 +87,14 @@ pub(super) async fn services(State(naming): State<Naming>, mut params: Params) -
     let has_instances = params.take_flag("withInstances")?;
     let [name, group] = ["serviceNameParam", "groupNameParam"]
         .map(|it| params.take_optional(it).unwrap_or_default());
+
     let hides_empty = params.take_flag(params.version.name("hasIpCount", "ignoreEmptyService"))?;
     let mut items = Vec::new();
     for service in naming.catalog(&namespace).await? {
         if !service.written_name.contains(&name) || !service.group.contains(&group) {
             continue;
         }
+
         let instances = naming.instances(&service).await?;
         let healthy = instances
             .iter()
@@ -107,6 +110,7 @@ pub(super) async fn services(State(naming): State<Naming>, mut params: Params) -
             }));
         }
     }
+
     Ok(params.version.reply(match params.version {
         Version::V1 if has_instances => page.of(&items).into(),
         Version::V1 | Version::V2 => json!({"count": items.len(), "serviceList": page.of(&items)}),
@@ -145,6 +149,7 @@ pub(super) async fn targets(
                 .collect()
         }
     };
+
     let mut targets = Vec::new();
     for namespace in namespaces {
         for service in naming.catalog(&namespace).await? {

@@ -112,6 +112,7 @@ impl Check {
             else {
                 return TcpStream::connect(address).await.ok().map(drop);
             };
+
             let request = self.request(address)?;
             let status = WebClient::new(request.uri())
                 .ok()?
@@ -205,6 +206,7 @@ impl Naming {
         overrides.retain(|pair| {
             serde_json::from_slice(&pair.value).is_ok_and(|it: StoredOverride| it.expires)
         });
+
         let mut instances = self.changeable(&store, service).await?;
         let mut still_missing = Missing::new();
         for pair in &overrides {
@@ -221,6 +223,7 @@ impl Naming {
                 }
             }
         }
+
         instances.retain(is_persistent);
         if !instances.is_empty() {
             let clusters = self.definition(service).await?.unwrap_or_default().clusters;
@@ -254,11 +257,13 @@ async fn check(store: &Store, instance: &Instance, cluster: Option<&Cluster>) ->
     let Some(endpoint) = instance.endpoints.first().filter(|_| check != Check::None) else {
         return Ok(());
     };
+
     let address = Endpoint {
         port: port.unwrap_or(endpoint.port),
         ..endpoint.clone()
     }
     .address();
+
     let was_healthy = instance.status == Status::Up;
     // One lost packet does not take an instance out.
     let is_healthy = check.passes(&address).await || (was_healthy && check.passes(&address).await);

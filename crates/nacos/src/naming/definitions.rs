@@ -105,6 +105,7 @@ impl Naming {
                 ..old
             })
         };
+
         records::update(
             &*self.app.kv(),
             &settings_key(&service.namespace, &service.name),
@@ -132,6 +133,7 @@ pub(super) async fn read(State(naming): State<Naming>, mut params: Params) -> Re
             }
         };
     }
+
     let Definition {
         metadata,
         mut clusters,
@@ -140,6 +142,7 @@ pub(super) async fn read(State(naming): State<Naming>, mut params: Params) -> Re
     for instance in &instances {
         clusters.entry(cluster(instance).to_owned()).or_default();
     }
+
     let clusters = Map::from_iter(clusters.into_iter().map(|(name, Cluster { check, port, metadata })| {
         let json = json!({
             "name": name, "clusterName": name, "healthChecker": check, "metadata": metadata, "hosts": null,
@@ -147,12 +150,14 @@ pub(super) async fn read(State(naming): State<Naming>, mut params: Params) -> Re
         });
         (name, json)
     }));
+
     let threshold = naming
         .snapshot(&service)
         .await?
         .settings
         .panic_threshold
         .unwrap_or(0.0);
+
     let namespace = if service.namespace == naming.app.namespace() {
         PUBLIC
     } else {
@@ -174,6 +179,7 @@ pub(super) async fn write(
 ) -> Result<Response> {
     let (store, service) = take_service(&naming, &mut params)?;
     check_selector(params.take_optional("selector").as_deref())?;
+
     let (metadata, threshold) = (
         take_metadata(&mut params)?,
         params.take_number("protectThreshold")?,
@@ -181,6 +187,7 @@ pub(super) async fn write(
     if threshold.is_some_and(|share| !(0.0..=1.0).contains(&share)) {
         return Err(refused("protectThreshold", "must be a number from 0 to 1"));
     }
+
     let exists = naming.definition(&service).await?.is_some()
         || !naming.changeable(&store, &service).await?.is_empty();
     if exists != (method == Method::PUT) {
@@ -188,6 +195,7 @@ pub(super) async fn write(
             if exists { SERVICE_EXISTS } else { NO_SERVICE }.response(StatusCode::BAD_REQUEST)
         );
     }
+
     let change = |definition: &mut Definition| {
         if let Some(metadata) = &metadata {
             definition.metadata.clone_from(metadata);
@@ -205,6 +213,7 @@ pub(super) async fn delete(State(naming): State<Naming>, mut params: Params) -> 
     if !naming.changeable(&store, &service).await?.is_empty() {
         return Ok(SERVICE_IN_USE.response(StatusCode::BAD_REQUEST));
     }
+
     note_change("service-delete", service.name.as_str());
     if naming
         .app
@@ -227,6 +236,7 @@ pub(super) async fn update_cluster(
     let name = params
         .take_optional("clusterName")
         .unwrap_or(DEFAULT_CLUSTER.to_owned());
+
     let uses_own_port = params
         .take_boolean("useInstancePort4Check")?
         .unwrap_or(true);
@@ -235,6 +245,7 @@ pub(super) async fn update_cluster(
         port: params.take_number("checkPort")?.filter(|_| !uses_own_port),
         metadata: take_metadata(&mut params)?.unwrap_or_default(),
     };
+
     naming
         .define(&service, &|definition| {
             drop(definition.clusters.insert(name.clone(), cluster.clone()))
@@ -253,6 +264,7 @@ pub(super) async fn set_health(
     let is_healthy = params
         .take_boolean("healthy")?
         .ok_or_else(|| refused("healthy", "is required"))?;
+
     let found = store
         .instances(&service.name)
         .await?
@@ -261,11 +273,13 @@ pub(super) async fn set_health(
     let instance = found.ok_or_else(|| {
         Error::of(&INSTANCE_NOT_FOUND).with_message("the service has no such persistent instance")
     })?;
+
     let clusters = naming
         .definition(&service)
         .await?
         .unwrap_or_default()
         .clusters;
+
     if clusters
         .get(cluster(&instance))
         .is_none_or(|it| it.check != Check::None)
@@ -275,6 +289,7 @@ pub(super) async fn set_health(
             "is the result of a health check: set the cluster's healthChecker to NONE first",
         ));
     }
+
     note_change("instance-update", &format!("{}/{id}", service.name));
     set_status(&store, &instance, is_healthy).await?;
     Ok(params.version.ok())

@@ -27,12 +27,14 @@ pub(super) async fn instance(State(naming): State<Naming>, mut params: Params) -
     let address = take_endpoint(&mut params)?.address();
     let feed = naming.follow(&service)?;
     feed.known().await;
+
     let instances = feed.hosts(|hosts| hosts.instances.clone())?;
     let found = instances.iter().find_map(|instance| {
         let mut endpoints = instance.endpoints.iter();
         let endpoint = endpoints.find(|endpoint| endpoint.address() == address)?;
         Some(host(&service, instance, endpoint))
     });
+
     match (found, params.version) {
         (Some(host), version) => {
             Ok(version.reply(with(host, json!({"service": service.grouped_name()}))))
@@ -58,10 +60,12 @@ pub(super) async fn instances(
         clusters: &clusters,
         is_healthy_only: params.take_flag("healthyOnly")?,
     };
+
     let feed = naming.follow(&service)?;
     feed.known().await;
     let mut json = String::new();
     feed.hosts(|hosts| hosts.write_service_info(filter, &mut json))?;
+
     let parsed = || serde_json::from_str::<Value>(&json).map_err(Error::internal);
     Ok(match params.version {
         Version::V1 => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),

@@ -93,6 +93,7 @@ impl Hosts {
                 && !(has_namesakes && instance.metadata.contains_key(built_in::LABEL))
                 && (service.api == Api::Http || spelling.is_none_or(|it| *it == grouped_name))
         };
+
         let (name, interval) = match service.api {
             Api::Http => (json!(grouped_name), POLL_INTERVAL_MS),
             Api::Grpc => (json!(service.written_name), PUSHED_POLL_INTERVAL_MS),
@@ -100,6 +101,7 @@ impl Hosts {
         let group = json!(service.group);
         let all = Vec::from_iter(instances.iter().filter(is_listed));
         let healthy = all.iter().filter(|it| it.status == Status::Up).count();
+
         let has_failed =
             |instance: &Instance| instance.status == Status::Down && is_persistent(instance);
         let is_protected = all.iter().any(|it| has_failed(it))
@@ -109,6 +111,7 @@ impl Hosts {
             r#"{{"name":{name},"groupName":{group},"cacheMillis":{interval},"checksum":"","allIPs":false,"allIps":false,"valid":true,"reachProtectionThreshold":{is_protected},"hosts":["#
         );
         let hosts_at = json.len();
+
         let listed = all.into_iter().cloned().filter_map(|mut instance| {
             if is_protected && has_failed(&instance) {
                 Arc::make_mut(&mut instance).status = Status::Up;
@@ -121,6 +124,7 @@ impl Hosts {
             );
             Some((instance, start..json.len()))
         });
+
         let listed = listed.collect();
         json.shrink_to_fit();
         Self {
@@ -198,6 +202,7 @@ async fn follow(
         {
             continue;
         }
+
         let mut hosts = Hosts::new(service, change.all, threshold);
         // The clock is read while no client can read the former list.
         state.send_modify(|state| {

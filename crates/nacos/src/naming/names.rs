@@ -69,6 +69,7 @@ impl Service {
                 && !text.contains(SEPARATOR)
                 && !text.contains(|c: char| c.is_whitespace() || c.is_control())
         };
+
         if !is_valid(group, GROUP_BYTES_MAX) || !is_valid(name, NAME_BYTES_MAX) {
             let message = format!(
                 "the name of a service must have 1 to {NAME_BYTES_MAX} bytes, and its group up to \
@@ -76,10 +77,12 @@ impl Service {
             );
             return Err(Error::new(400, "BAD_NAME", message).into());
         }
+
         let mut mapped = group_prefix(group) + &name.to_ascii_lowercase();
         if !is_valid_name(&mapped) {
             mapped = with_hash(&mapped, &format!("{group}{SEPARATOR}{name}"));
         }
+
         Ok(Self {
             namespace,
             name: ServiceName::new(&mapped)?,

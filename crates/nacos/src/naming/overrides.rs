@@ -76,6 +76,7 @@ impl Naming {
             change(&mut new);
             Some(new)
         };
+
         let (key, mark) = (
             override_key(&service.namespace, &service.name, id),
             checks::mark(&service.namespace, &service.name),
@@ -95,6 +96,7 @@ pub(super) async fn update(State(naming): State<Naming>, mut params: Params) -> 
         "instance-update",
         &format!("{}/{}", service.name, target.id),
     );
+
     // An instance from HTTP also changes its own properties, such as its protocol and its timeout.
     let amend = |stored: Option<Instance>| stored.map(|old| properties.amend(old)).transpose();
     let is_from_http = store.change(&target, &amend).await?.is_some();
@@ -102,11 +104,13 @@ pub(super) async fn update(State(naming): State<Naming>, mut params: Params) -> 
     found.retain(|it| {
         is_at(it, &address) && (properties.cluster.is_none() || cluster(it) == cluster(&target))
     });
+
     // While an instance restarts, a script can still undo its earlier change.
     let ids = match found.is_empty() {
         true => vec![connected_id(&service, &target), target.id.clone()],
         false => found.iter().map(|it| it.id.clone()).collect(),
     };
+
     let mut is_changed = is_from_http;
     for id in ids {
         match naming
@@ -130,6 +134,7 @@ pub(super) async fn update(State(naming): State<Naming>, mut params: Params) -> 
             result => is_changed |= result?,
         }
     }
+
     match is_changed {
         true => Ok(params.version.ok()),
         false => Err(Error::of(&INSTANCE_NOT_FOUND).into()),
@@ -146,11 +151,13 @@ pub(super) async fn change_metadata(
     note_change("instance-update", service.name.as_str());
     let mut metadata = parse_metadata(&params.take_required("metadata")?)?;
     metadata.retain(|key, _| !is_own_label(key));
+
     let addresses = addresses(params.take_optional("instances").as_deref().unwrap_or("[]"))?;
     let change = |stored: &mut StoredOverride| match method == Method::PUT {
         true => stored.labels.extend(metadata.clone()),
         false => stored.labels.retain(|key, _| !metadata.contains_key(key)),
     };
+
     let mut updated = Vec::new();
     for instance in naming.changeable(&store, &service).await? {
         if addresses.is_empty() || addresses.iter().any(|address| is_at(&instance, address)) {

@@ -111,6 +111,7 @@ impl Properties {
                 .metadata
                 .extend(labels.filter(|(key, _)| !is_own_label(key)));
         }
+
         let mut set_label = |label: &str, value: Option<String>| match value {
             Some(value) => instance.metadata.insert(label.to_owned(), value),
             None => instance.metadata.remove(label),
@@ -120,11 +121,13 @@ impl Properties {
             let is_named = !matches!(cluster.as_str(), "" | "None" | DEFAULT_CLUSTER);
             set_label(CLUSTER_LABEL, is_named.then(|| cluster.clone()));
         }
+
         if let Some(weight) = self.weight {
             let is_exact = from_registry(to_registry(weight)) == weight;
             set_label(WEIGHT_LABEL, (!is_exact).then(|| weight.to_string()));
             instance.weight = to_registry(weight);
         }
+
         instance.enabled = self.enabled.unwrap_or(is_enabled(&instance));
         if !listens(&instance) {
             let is_enabled = std::mem::take(&mut instance.enabled);
@@ -132,6 +135,7 @@ impl Properties {
                 .metadata
                 .insert(ENABLED_LABEL.to_owned(), is_enabled.to_string());
         }
+
         instance.status = match self.healthy {
             Some(true) => Status::Up,
             Some(false) => Status::Down,
@@ -169,6 +173,7 @@ impl Properties {
                     .filter(|(key, _)| !is_own_label(key)),
             );
         }
+
         if let Some(weight) = self.weight {
             stored.fields.weight = Some(to_registry(weight));
             stored
@@ -263,6 +268,7 @@ pub(super) fn described_instance(service: &Service, json: &Value) -> Result<Inst
         ..Properties::of_beat(json)?
     };
     let mut instance = properties.apply(service.instance_at(endpoint))?;
+
     // Spring Cloud builds a URI from the text, so it needs its brackets back.
     if is_respelt {
         instance.metadata.insert(IP_LABEL.to_owned(), host);
@@ -299,6 +305,7 @@ impl Heartbeat {
             ms.map(Duration::from_millis)
                 .ok_or_else(|| refused(key, &format!("must be 1 to {TIME_MS_MAX} milliseconds")))
         };
+
         let interval = time(INTERVAL_KEY, Self::DEFAULT.interval)?;
         let timeout = time(TIMEOUT_KEY, Self::DEFAULT.timeout)?;
         if interval >= timeout {
@@ -319,12 +326,14 @@ pub(super) fn cluster(instance: &Instance) -> &str {
 pub(super) fn host(service: &Service, instance: &Instance, endpoint: &Endpoint) -> Value {
     let mut metadata = instance.metadata.clone();
     metadata.retain(|key, _| !is_own_label(key));
+
     // An operator may have overridden the weight.
     let written = instance
         .metadata
         .get(WEIGHT_LABEL)
         .and_then(|text| weight(text).ok());
     let written = written.filter(|weight| to_registry(*weight) == instance.weight);
+
     let scheme = endpoint.scheme;
     for (key, value) in [
         ("version", Some(instance.version.as_str())),
@@ -337,6 +346,7 @@ pub(super) fn host(service: &Service, instance: &Instance, endpoint: &Endpoint) 
             entry.or_insert_with(|| value.to_owned());
         }
     }
+
     let is_healthy = instance.status == Status::Up;
     let time_ms = |key: &str, default: u64| {
         metadata
@@ -344,6 +354,7 @@ pub(super) fn host(service: &Service, instance: &Instance, endpoint: &Endpoint) 
             .and_then(|text| text.parse().ok())
             .unwrap_or(default)
     };
+
     json!({
         "instanceId": instance.id,
         "serviceName": service.grouped_name(),
@@ -417,6 +428,7 @@ fn metadata(json: &Value) -> Result<BTreeMap<String, String>> {
         }
         _ => None,
     };
+
     pairs.ok_or_else(|| {
         refused(
             "metadata",

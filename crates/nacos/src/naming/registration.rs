@@ -37,6 +37,7 @@ pub(super) async fn register(State(naming): State<Naming>, mut params: Params) -
             },
         );
     }
+
     let mut instance = Properties::take(&mut params)?.apply(target)?;
     if params.take_boolean("ephemeral")? == Some(false) {
         make_persistent(&mut instance);
@@ -111,6 +112,7 @@ pub(super) async fn beat(State(naming): State<Naming>, mut params: Params) -> Re
                 .then(|| with_epoch(target.clone(), None)),
         })
     };
+
     let (code, heartbeat) = match store.change(&target, &renew).await? {
         Some(instance) => (BEAT_ACCEPTED, Heartbeat::of(&instance)?),
         None => (BEAT_UNKNOWN, Heartbeat::DEFAULT),

@@ -93,6 +93,7 @@ impl Naming {
                 }
             }
         }
+
         for service in services
             .iter()
             .filter(|it| !it.name.as_str().starts_with(RESERVED_PREFIX))

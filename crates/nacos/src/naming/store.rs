@@ -59,6 +59,7 @@ impl Store {
             let (revision, lease) = found
                 .as_ref()
                 .map_or((0, 0), |kv| (kv.mod_revision, kv.lease));
+
             let old = found.and_then(|kv| Instance::from_native_value(&target.service, &kv.value));
             let Some(new) = change(old.clone())? else {
                 return Ok(None);
@@ -104,6 +105,7 @@ impl Store {
         if revision == 0 {
             self.check_limits(&instance.service).await?;
         }
+
         if is_persistent(instance) {
             let operations = vec![
                 request::put(key.clone(), value).op(),
@@ -111,6 +113,7 @@ impl Store {
             ];
             return records::write_if(&*self.kv, &key, revision, operations).await;
         }
+
         let lease = self.kv.lease_grant(request::grant(ttl)).await?.id;
         let put = PutRequest {
             lease,

@@ -44,16 +44,19 @@ impl Address {
         if !brokers.split(',').all(is_host_and_port) {
             return Err(FORM.to_owned());
         }
+
         let mut parameters = parameters(query)?;
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", brokers);
         let tls = set_tls(&mut config, &mut parameters)?;
         set_login(&mut config, login, parameters.remove("sasl"))?;
+
         let replication_factor = parameters.remove("replication-factor").map(|text| {
             let factor = text.parse().ok().filter(|factor: &i16| *factor > 0);
             factor.ok_or("replication-factor must be a number from 1 to 32767")
         });
         let replication_factor = replication_factor.transpose()?;
+
         for (name, value) in parameters {
             properties::set(&mut config, name, &value)?;
         }
@@ -135,6 +138,7 @@ fn set_protocol(config: &mut ClientConfig, tls: Option<bool>) -> Result<(), Stri
         (None, None | Some(false), true) => "sasl_plaintext".to_owned(),
         (None, Some(true), true) => "sasl_ssl".to_owned(),
     };
+
     properties::check_security(config.set(PROTOCOL, &protocol))?;
     if !protocol.starts_with("sasl") {
         return Ok(());
@@ -142,6 +146,7 @@ fn set_protocol(config: &mut ClientConfig, tls: Option<bool>) -> Result<(), Stri
     if login != [true, true] {
         return Err("SASL needs USER:PASSWORD@".to_owned());
     }
+
     let mechanism = config.get(MECHANISM).unwrap_or("SCRAM-SHA-512");
     let mechanism = mechanism.to_uppercase();
     if !["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"].contains(&mechanism.as_str()) {

@@ -223,12 +223,14 @@ impl Cluster {
         let Some(topic) = metadata.topics().first() else {
             return Ok(None);
         };
+
         if durability::lacks_copies(&metadata, topic)
             && lock(&self.reported).insert(name.to_owned())
         {
             let (problem, remedy) = (Weakness::FewCopies.problem(), Weakness::FewCopies.remedy());
             tracing::warn!(topic = name, "a topic has {problem}: {remedy}");
         }
+
         match topic.error().map(RDKafkaErrorCode::from) {
             None => Ok(Some(topic.partitions().len()).filter(|count| *count > 0)),
             Some(RDKafkaErrorCode::UnknownTopicOrPartition) => Ok(None),
@@ -352,16 +354,19 @@ impl Cluster {
         if start >= stored.end {
             return Ok(deliveries);
         }
+
         // librdkafka demands a group, which this consumer never joins, and for which it needs no right.
         let reader: BaseConsumer<Context> = self.consumer(&[
             ("group.id", &group_id(name, ".read")),
             ("enable.partition.eof", "true"),
             ("fetch.wait.max.ms", "10"),
         ])?;
+
         let mut list = TopicPartitionList::new();
         let start = Offset::Offset(start);
         self.check(list.add_partition_offset(name, partition.cast_signed(), start))?;
         self.check(reader.assign(&list))?;
+
         let end = Instant::now() + TIMEOUT;
         while deliveries.len() < BATCH_MAX {
             match self.check(reader.poll(TIMEOUT).ok_or("timed out reading messages"))? {
@@ -393,6 +398,7 @@ impl Cluster {
         if check_name("topic", topic).is_err() || check_name("group", group).is_err() {
             return Err(not_found("group", group));
         }
+
         let (id, (admin, options)) = (group_id(topic, group), self.admin()?);
         match self.check(block_on(admin.delete_groups(&[&id], &options)))?[..] {
             [Err((_, RDKafkaErrorCode::GroupIdNotFound))] => Err(not_found("group", group)),
@@ -422,6 +428,7 @@ pub(super) fn retry<T>(request: impl Fn() -> Result<T, KafkaError>) -> Result<T,
         CoordinatorLoadInProgress, CoordinatorNotAvailable, LeaderNotAvailable, NotCoordinator,
         NotLeaderForPartition,
     };
+
     let end = Instant::now() + TIMEOUT;
     loop {
         let result = request();

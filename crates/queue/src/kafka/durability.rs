@@ -62,6 +62,7 @@ pub(super) fn create_topic(cluster: &Cluster, name: &str) -> Result<()> {
     let broker = broker.map(ResourceSpecifier::Broker);
     let defaults = Settings::of(&admin, broker.as_slice()).pop();
     let defaults = defaults.unwrap_or_default();
+
     let partitions = cluster.options.partitions_of(name).cast_signed();
     let given = cluster.address.replication_factor.map(i32::from);
     let usual = defaults.number("default.replication.factor").unwrap_or(0);
@@ -75,6 +76,7 @@ pub(super) fn create_topic(cluster: &Cluster, name: &str) -> Result<()> {
         if copies >= COPIES && defaults.number(MIN_COPIES).unwrap_or(1) < 2 {
             topic = topic.set(MIN_COPIES, "2");
         }
+
         let answers = cluster.check(block_on(admin.create_topics([&topic], &options)))?;
         let may_change = given.is_none() && copies > 1;
         copies = match answers[..] {
@@ -129,6 +131,7 @@ fn weak_settings(topic: &str, copies: usize, settings: &Settings) -> Vec<Weaknes
     let deletes = settings.text("cleanup.policy").contains("compact")
         || is_limited("retention.bytes", i64::MAX)
         || is_limited("retention.ms", needed_ms);
+
     let needs_one = copies >= COPIES as usize && settings.text(MIN_COPIES) == "1";
     let is_unclean = copies > 1 && settings.text("unclean.leader.election.enable") == "true";
     let all = [

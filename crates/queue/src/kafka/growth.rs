@@ -52,6 +52,7 @@ pub(super) fn set_partitions(cluster: &Cluster, topic: &str, partitions: u32) ->
         admin,
         topic,
     };
+
     let limit = growth.settings(None)?.remove(LIMIT);
     let was_interrupted = limit.as_deref() == Some(PAUSED);
     if !must_grow && !was_interrupted {
@@ -62,6 +63,7 @@ pub(super) fn set_partitions(cluster: &Cluster, topic: &str, partitions: u32) ->
             "the topic has its own {LIMIT}, which this command would overwrite; remove the setting, and set it again afterwards"
         )));
     }
+
     let (mut result, mut may_have_grown) = (Ok(()), was_interrupted);
     if must_grow {
         result = growth.set_paused(true).and_then(|()| growth.drain());
@@ -71,6 +73,7 @@ pub(super) fn set_partitions(cluster: &Cluster, topic: &str, partitions: u32) ->
     if may_have_grown {
         sleep(SETTLE_TIME + PARTITIONS_CACHE_TIME + TIMEOUT);
     }
+
     growth.set_paused(false).map_err(|error| {
         let cause = error.message().to_owned();
         error.with_message(format!(
@@ -108,14 +111,17 @@ impl Growth<'_> {
         let mut settings = self.settings(None)?;
         settings.remove(LIMIT);
         settings.extend(is_paused.then(|| (LIMIT.to_owned(), PAUSED.to_owned())));
+
         let mut change = AlterConfig::new(ResourceSpecifier::Topic(self.topic));
         for (name, value) in &settings {
             change = change.set(name, value);
         }
+
         let answers = block_on(self.admin.alter_configs([&change], &admin_options()));
         for answer in self.cluster.check(answers)? {
             self.cluster.check(answer.map_err(|(_, code)| code))?;
         }
+
         // rdkafka does not report a refusal.
         let what = "the topic's new settings; the user may lack the permission AlterConfigs";
         for broker in self.cluster.brokers(self.topic)? {

@@ -86,6 +86,7 @@ pub(super) fn set(config: &mut ClientConfig, name: &str, value: &str) -> Result<
             )),
         };
     }
+
     let name = match name {
         "sasl.mechanisms" => "sasl.mechanism",
         name => name,
@@ -98,6 +99,7 @@ pub(super) fn set(config: &mut ClientConfig, name: &str, value: &str) -> Result<
     if config.get(name).is_some() {
         return Err(format!("the Kafka URL sets {name} twice, in two forms"));
     }
+
     let alone = ClientConfig::new().set(name, value).create_native_config();
     alone.map_err(|_| format!("librdkafka does not accept this value of {name}"))?;
     config.set(name, value);

@@ -72,6 +72,7 @@ impl Publisher {
             if Instant::now() >= end {
                 return self.cluster.check(Err("the brokers answer too slowly"));
             }
+
             let (cluster, name) = (self.cluster.clone(), topic.to_owned());
             let route = blocking(move || {
                 let (asked, producer) = (Instant::now(), cluster.producer()?);
@@ -81,6 +82,7 @@ impl Publisher {
                     producer,
                 })
             });
+
             let route = route.await?;
             lock(&self.routes).insert(topic.to_owned(), route);
         }
@@ -97,6 +99,7 @@ impl Publisher {
                 (confirmed, result)
             });
         }
+
         let (mut is_confirmed, mut result) = (vec![false; messages.len()], Ok(()));
         for (confirmed, own_result) in join_all(topics).await {
             for index in confirmed {
@@ -104,6 +107,7 @@ impl Publisher {
             }
             result = result.and(own_result);
         }
+
         Published {
             is_confirmed,
             result,
@@ -171,6 +175,7 @@ impl Publisher {
                 }
             }
         }
+
         for (&(index, message), delivery) in part.iter().zip(deliveries) {
             let error = match delivery {
                 Ok(delivery) => match delivery.await {
@@ -183,6 +188,7 @@ impl Publisher {
                 },
                 Err(error) => error,
             };
+
             match error.rdkafka_error_code() {
                 Some(Code::MessageSizeTooLarge | Code::MessageBatchTooLarge) => {
                     refused.push((index, message));

@@ -37,9 +37,11 @@ pub(super) fn decode(record: &BorrowedMessage<'_>) -> Delivery {
     let (partition, offset) = (record.partition().cast_unsigned(), record.offset());
     let mut headers = headers(record);
     let id = headers.remove(ID).filter(|id| is_valid(id));
+
     // The time tells apart the records of a topic that was deleted and created again.
     let time = record.timestamp().to_millis().unwrap_or(0);
     let id = id.unwrap_or_else(|| format!("kafka-{partition}-{offset}-{time}"));
+
     let key = record.key().filter(|key| !key.is_empty());
     let key = key.map_or_else(|| id.clone(), text_of_key);
     let mut message = Message::new(record.topic(), key, record.payload().unwrap_or_default());

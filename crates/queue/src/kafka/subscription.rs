@@ -68,8 +68,10 @@ impl KafkaSubscription {
             ("topic.metadata.refresh.interval.ms", "5000"),
             ("metadata.max.age.ms", "900000"),
         ])?;
+
         cluster.check(consumer.subscribe(&[topic]))?;
         cluster.note_joined(id);
+
         let member = Member {
             consumer,
             cluster: cluster.clone(),
@@ -107,6 +109,7 @@ impl Member {
                 },
             }
         }
+
         match &self.failure {
             Some(error) if batch.is_empty() => Err(error.clone()),
             _ => Ok(batch),
@@ -125,6 +128,7 @@ impl Member {
                 (self.cluster).check(moved.add_partition_offset(&self.topic, partition, offset))?;
             }
         }
+
         let mut is_refused = false;
         if moved.count() > 0 {
             match retry(|| self.consumer.commit(&moved, CommitMode::Sync)) {
@@ -136,6 +140,7 @@ impl Member {
                 }
             }
         }
+
         let received = take(&mut *lock(&self.consumer.context().received));
         match received.from_lost_partitions || (is_refused && received.from_own_partitions) {
             true => Err(Error::of(&PARTITION_LOST)),

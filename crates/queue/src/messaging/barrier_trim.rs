@@ -53,6 +53,7 @@ impl Job for BarrierTrim {
             ends.push(rest.iter().map(|rest| rest.end).collect::<Vec<_>>());
             committed.push(rest.iter().map(|rest| rest.start).collect::<Vec<_>>());
         }
+
         // A consumer that was added after the mark needs a new one.
         let Some((mut before_ms, marked)) = self
             .mark
@@ -62,6 +63,7 @@ impl Job for BarrierTrim {
             self.mark = Some((now, ends));
             return Ok(Progress::Idle);
         };
+
         let mut offsets = committed
             .iter()
             .zip(&marked)
@@ -69,10 +71,12 @@ impl Job for BarrierTrim {
         if offsets.any(|(committed, marked)| committed < marked) {
             return Ok(Progress::Idle);
         }
+
         for consumer in &consumers {
             before_ms = before_ms.min(consumer.parking.measure().await?.1.unwrap_or(i64::MAX));
         }
         before_ms -= millis(self.shared.options.barrier_retention);
+
         let mut has_old_records = false;
         for database in self.shared.shards.available() {
             has_old_records |= database.has_barrier_before(before_ms).await?;
@@ -81,17 +85,20 @@ impl Job for BarrierTrim {
             self.mark = Some((now, ends));
             return Ok(Progress::Idle);
         }
+
         for (consumer, ends) in consumers.iter().zip(marked) {
             if !consumer.handler.recognises_duplicates() {
                 consumer.trimmed.write(&Trimmed { ends, before_ms }).await?;
             }
         }
+
         for database in self.shared.shards.available() {
             while database.trim_barrier(before_ms).await? {
                 // Lets other writers take the lock.
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             }
         }
+
         self.mark = Some((now, ends));
         Ok(Progress::Done)
     }

@@ -83,6 +83,7 @@ impl Consumer {
                     .subscribe_patiently(&self.topic, self.group, BATCH_TIME_MAX)
                     .await
             };
+
             let result = match stopping.run_until_cancelled(join).await {
                 Some(Ok(mut subscription)) => {
                     let result = self
@@ -121,6 +122,7 @@ impl Consumer {
                 failures.on_success();
             }
         }
+
         match held.is_empty() {
             true => subscription.commit().await,
             false => Ok(()),
@@ -134,6 +136,7 @@ impl Consumer {
             held.extend(batch);
             return std::mem::take(held);
         }
+
         let mut ready = Vec::new();
         for delivery in batch {
             let message = &delivery.message;
@@ -179,10 +182,12 @@ impl Consumer {
         if messages.is_empty() {
             return Ok(());
         }
+
         let mut parked_keys = self.parking.parked_keys(&messages).await?;
         let (mut waiting, ready): (Vec<_>, Vec<_>) = messages
             .into_iter()
             .partition(|message| parked_keys.contains(&message.key));
+
         let mut by_shard: BTreeMap<usize, Vec<&Message>> = BTreeMap::new();
         for message in ready {
             by_shard
@@ -190,6 +195,7 @@ impl Consumer {
                 .or_default()
                 .push(message);
         }
+
         for messages in by_shard.values() {
             let mut rest = &messages[..];
             while !rest.is_empty()
@@ -197,6 +203,7 @@ impl Consumer {
             {
                 rest = &rest[count..];
             }
+
             // If messages remain, a batch has failed and was rolled back. Apply them one by one, and park those that fail.
             for &message in rest {
                 if parked_keys.contains(&message.key) {
@@ -228,6 +235,7 @@ impl Consumer {
                 result => trace.finish(result.as_ref().err()),
             }
         }
+
         result?;
         self.metrics
             .consumed
@@ -258,6 +266,7 @@ impl Consumer {
                 break;
             }
         }
+
         // The shared commit appears in the first trace that is sampled.
         let sampled = traces.iter().find(|trace| trace.span.is_recording());
         let span = sampled.unwrap_or(&traces[0]).span.clone();
@@ -269,12 +278,14 @@ impl Consumer {
         if let Some(bucket) = bucket {
             self.shards.lock(tx, bucket).await?;
         }
+
         let name = || format!("{}/{}", self.topic, message.id);
         let is_new = match bucket {
             _ if self.handler.recognises_duplicates() => true,
             Some(_) => self.shards.first_time(tx, &name()).await?,
             None => tx.first_time(&name()).await?,
         };
+
         if is_new {
             let handled = timeout(
                 HANDLER_TIMEOUT,

@@ -36,6 +36,7 @@ impl Failures {
             }
             Err(error) => error,
         };
+
         if self
             .logged
             .is_none_or(|logged| logged.elapsed() > LOG_INTERVAL)
@@ -48,6 +49,7 @@ impl Failures {
             );
             self.logged = Some(Instant::now());
         }
+
         let pause = self.backoff.pause(&mut rand::rng());
         sleep(pause).await;
         None

@@ -63,6 +63,7 @@ pub(super) async fn repeat(
 ) {
     // A shard has its signals only once it is open.
     lease.held().await;
+
     let mut listener = database.listen(match schedule {
         Schedule::Signal(name) => name,
         Schedule::Every(_) => "",

@@ -80,6 +80,7 @@ impl Messaging {
             tasks.spawn(task);
             lease
         };
+
         let shared = Arc::new(Shared {
             service: shards.databases()[0].owner(),
             leases: shards.databases().iter().map(compete).collect(),
@@ -91,9 +92,11 @@ impl Messaging {
             status: watch::Sender::default(),
             consumers: Mutex::default(),
         });
+
         tasks.spawn_until_stopped(monitor::watch_outboxes(shared.clone()));
         tasks.spawn_until_stopped(monitor::watch_queue_size(shared.clone()));
         tasks.spawn_until_stopped(monitor::watch_lag(shared.clone()));
+
         let this = Self { shared, tasks };
         for (shard, database) in this.shards().databases().iter().enumerate() {
             let relay = Relay::new(database.clone(), this.queue(), this.shared.tracer.clone());
@@ -104,6 +107,7 @@ impl Messaging {
                 Box::new(relay),
             );
         }
+
         let pause = (this.shared.options.barrier_retention / 4).min(TRIM_INTERVAL);
         let trim = BarrierTrim {
             shared: this.shared.clone(),
@@ -142,6 +146,7 @@ impl Messaging {
         } = &*self.shared;
         check_name("topic", topic)?;
         check_name("group", service)?;
+
         let mut consumers = self
             .shared
             .consumers
@@ -151,6 +156,7 @@ impl Messaging {
             return Err(Error::of(&reasons::CONFLICT)
                 .with_message(format!("the topic {topic} has a handler already")));
         }
+
         let consumer = Arc::new(Consumer {
             topic: topic.to_owned(),
             group: service,
@@ -166,6 +172,7 @@ impl Messaging {
                 .has_single_writer()
                 .then(|| self.shared.leases[0].clone()),
         });
+
         // A counter that begins at 0 shows its first increase.
         consumer
             .metrics
@@ -174,6 +181,7 @@ impl Messaging {
         consumers.push(consumer.clone());
         self.tasks
             .spawn(consumer.clone().run(self.queue(), self.tasks.stopping()));
+
         self.repeat(
             "repeat failed messages",
             Schedule::Signal(parking::SIGNAL),

@@ -68,6 +68,7 @@ pub(super) async fn watch_outboxes(shared: Arc<Shared>) {
         .outbox_max
         .with_label_values(&[shared.service]);
     outbox_max.set(shared.options.outbox_max.try_into().unwrap_or(i64::MAX));
+
     let mut sources = Sources::new(shared.shards.databases().iter().map(Some));
     let mut failures = 0;
     loop {
@@ -75,19 +76,23 @@ pub(super) async fn watch_outboxes(shared: Arc<Shared>) {
         for database in shared.shards.in_use() {
             backlogs.push(outbox::backlog(database).await);
         }
+
         let error = backlogs[0].as_ref().err().cloned();
         failures = if error.is_some() { failures + 1 } else { 0 };
+
         let known = || backlogs.iter().flatten();
         let (metrics, service) = (&shared.metrics, [shared.service]);
         metrics
             .outbox
             .with_label_values(&service)
             .set(known().map(|backlog| backlog.messages).sum());
+
         let unavailable = shared.shards.unavailable_buckets();
         metrics
             .unavailable_buckets
             .with_label_values(&service)
             .set(unavailable as i64);
+
         let age = known().map(|backlog| backlog.age).max().unwrap_or_default();
         metrics
             .outbox_age
@@ -98,6 +103,7 @@ pub(super) async fn watch_outboxes(shared: Arc<Shared>) {
                 .any(|backlog| backlog.messages.cast_unsigned() >= shared.options.outbox_max);
             status.database_error = error.filter(|_| failures >= FAILURES_MAX);
         });
+
         let are_empty = backlogs
             .iter()
             .all(|it| it.as_ref().is_ok_and(|it| it.messages == 0));
@@ -124,6 +130,7 @@ pub(super) async fn watch_lag(shared: Arc<Shared>) {
     let (queue, metrics) = (&*shared.queue, &shared.metrics);
     let mut sources = Sources::new([queue.database(), shared.shards.databases().first()]);
     sleep(CAPACITY_INTERVAL).await;
+
     loop {
         let size = queue.size().await;
         if let Ok(Some((size, budget))) = size {
@@ -133,6 +140,7 @@ pub(super) async fn watch_lag(shared: Arc<Shared>) {
                     .set(bytes.try_into().unwrap_or(i64::MAX));
             }
         }
+
         for consumer in shared.consumers() {
             let labels @ [topic, group] = [consumer.topic.as_str(), consumer.group];
             if let Ok(Some(topic)) = queue.topic(topic).await {
@@ -142,6 +150,7 @@ pub(super) async fn watch_lag(shared: Arc<Shared>) {
                     .with_label_values(&labels)
                     .set(topic.partitions.len() as i64);
             }
+
             if let Ok(dead) = dead_letters::count(queue, topic, group).await {
                 metrics.dead.with_label_values(&labels).set(dead);
             }

@@ -78,10 +78,12 @@ impl Parking {
         if !self.check_room().await? {
             return Ok(HashSet::new());
         }
+
         let list = vec!["?"; messages.len()].join(",");
         let read = format!(
             "SELECT DISTINCT message_key FROM catena_parked WHERE consumer = ? AND message_key IN ({list})"
         );
+
         let mut values = values![&self.consumer];
         values.extend(messages.iter().map(|message| Value::from(&message.key)));
         self.database
@@ -182,6 +184,7 @@ impl Job for Retries {
         if !self.has_parked {
             return Ok(Progress::Idle);
         }
+
         let due = Parked::select(&format!("FROM catena_parked p WHERE consumer = ? AND due_ms <= ? AND NOT EXISTS (
                 SELECT 1 FROM catena_parked o WHERE o.consumer = p.consumer AND o.message_key = p.message_key AND o.id < p.id)
             ORDER BY due_ms LIMIT {RETRIES_MAX}"));
@@ -193,6 +196,7 @@ impl Job for Retries {
             let row = Parked::from_row(row)?;
             self.retry(row.id, row.attempts, row.message).await?;
         }
+
         // The next messages of the same keys may be due now.
         Ok(Progress::of(rows.len(), 1))
     }
@@ -213,6 +217,7 @@ impl Retries {
                 .await
                 .map(drop);
         };
+
         let attempts = parking.count_attempt(attempts, &message, &error);
         let letter = dead_letters::of(message, consumer.group, &error);
         if attempts < parking.options.attempts.into() {
@@ -220,6 +225,7 @@ impl Retries {
             let values = values![attempts, parking.next_due(attempts), id];
             return parking.database.execute(update, values).await.map(drop);
         }
+
         let (topic, key) = (letter.topic.clone(), letter.key.clone());
         // A message of another producer can exceed the limits. It is not lost, and its key continues.
         if let Err(error) = letter.check() {
@@ -231,6 +237,7 @@ impl Retries {
                     values![format!("{}/oversized", parking.consumer), id],
                 )
                 .await?;
+
             tracing::error!(
                 service = consumer.group,
                 topic,
@@ -240,10 +247,12 @@ impl Retries {
             );
             return Ok(());
         }
+
         let mut tx = parking.database.begin().await?;
         if tx.execute(delete, values![id]).await? > 0 {
             tx.publish(letter)?;
         }
+
         tx.commit().await?;
         tracing::error!(
             service = consumer.group,

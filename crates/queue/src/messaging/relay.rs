@@ -59,6 +59,7 @@ impl Relay {
             is_confirmed,
             result,
         } = self.queue.publish_each(messages).await;
+
         let latency = Some(started.elapsed());
         for ((&id, message), is_confirmed) in ids.iter().zip(messages).zip(is_confirmed) {
             let series = (Kind::Publish, QUEUE, message.topic.as_str());
@@ -81,6 +82,7 @@ impl Relay {
         let read = "SELECT COALESCE(MAX(id), 0) FROM catena_outbox";
         let rows = self.database.query(read, values![]).await?;
         let last = rows.first().map_or(Ok(0), |row| row.integer(0))?;
+
         let mut cursor = i64::MIN;
         while cursor < last {
             let (ids, messages) = outbox::after(&self.database, cursor).await?;
@@ -118,6 +120,7 @@ impl Job for Relay {
                 outbox::oldest(&self.database).await?
             }
         };
+
         let mut refusing = HashSet::new();
         if !messages.is_empty()
             && let Err(error) = self.publish(&ids, &messages, &mut refusing).await
@@ -129,6 +132,7 @@ impl Job for Relay {
             }
             return Err(error);
         }
+
         if !self.may_keep_sent() || self.deleted_at.elapsed() >= DELETE_INTERVAL {
             self.delete_sent().await?;
         }

@@ -74,6 +74,7 @@ impl Claimant {
             };
             history.create(&first).await?;
         }
+
         let without_parameters = url.split('?').next().unwrap_or_default();
         let address = without_parameters.rsplit('@').next().unwrap_or_default();
         Ok(Self {
@@ -105,6 +106,7 @@ impl Claimant {
             }
             Some(History::New | History::Claimed { .. }) | None => None,
         };
+
         let names = match (self.claim(queue, used).await, used) {
             // An upgrade must not stop a service whose user has rights only for its own topics.
             (Err(error), Some(Names::Plain))
@@ -119,9 +121,11 @@ impl Claimant {
             }
             (names, _) => names?,
         };
+
         if let Some(owner) = &self.owner {
             owner.claim(queue, &self.namespace, self.service).await?;
         }
+
         let prefix = names.prefix(&self.namespace);
         if used.is_some_and(|used| used != names) {
             tracing::warn!(
@@ -131,6 +135,7 @@ impl Claimant {
                 "the namespace has other topics than before; see `catena ctl queue names`"
             );
         }
+
         if history != Some(self.claimed(names)) {
             self.history.write(&self.claimed(names)).await?;
         }
@@ -152,6 +157,7 @@ impl Claimant {
             groups = queue.groups().await?;
             groups.retain(|(topic, _)| !topic.starts_with(NAMESPACE_PREFIX));
         }
+
         let mut claims = Claims::read(queue).await?;
         for _ in 0..CLAIMS_MAX {
             if claims.of(&self.namespace).is_none() {
@@ -165,6 +171,7 @@ impl Claimant {
                 claims = Claims::read(queue).await?;
             }
         }
+
         let unread = || unavailable("the queue does not show the namespace's claim yet".to_owned());
         claims.of(&self.namespace).ok_or_else(unread)
     }

@@ -149,6 +149,7 @@ impl Claims {
             is_forced,
         };
         claim.publish(queue).await?;
+
         let claims = Self::read(queue).await?;
         match claims.objection(namespace, names) {
             Some(objection) if claims.of(namespace) != Some(names) => {

@@ -62,6 +62,7 @@ impl Owner {
             })?,
             None => true,
         };
+
         if is_free {
             let record = Record::Owner {
                 namespace: namespace.to_owned(),
@@ -72,6 +73,7 @@ impl Owner {
             record.publish(queue).await?;
             recorded = recorded_token(queue, namespace, service).await?;
         }
+
         let text = match recorded {
             Some(token) if token == self.token => return Ok(()),
             Some(_) => format!(

@@ -38,6 +38,7 @@ impl Heartbeat {
                 }
             }
         });
+
         Self {
             checked,
             _task: AbortOnDropHandle::new(task),

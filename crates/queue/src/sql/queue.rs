@@ -59,6 +59,7 @@ impl SqlQueue {
                 options.max_bytes,
             ));
         }
+
         let options = options.clone();
         Ok(Self {
             database,
@@ -108,6 +109,7 @@ impl SqlQueue {
                     return tx.commit().await;
                 }
             }
+
             if self.database.now().await? >= until_ms {
                 let problem = problem.unwrap_or_else(|| "new messages arrive".to_owned());
                 return Err(Error::of(&reasons::CONFLICT)
@@ -135,6 +137,7 @@ impl Queue for SqlQueue {
                 .or_default()
                 .push((&message.key, message.encode()));
         }
+
         let mut tx = self.database.begin().await?;
         // A batch of only dead letters is exempt from the size limit, because the queue has already accepted the original messages.
         // So are claims, because consumers wait for them.
@@ -146,6 +149,7 @@ impl Queue for SqlQueue {
         {
             return Err(Error::of(&QUEUE_FULL).with_retry_after(Duration::from_secs(1)));
         }
+
         let (mut rows, now) = (Vec::new(), now_ms());
         for (name, messages) in by_topic {
             let mut topic = TopicRow::lock(&mut tx, name, self.options.partitions_of(name)).await?;
@@ -153,6 +157,7 @@ impl Queue for SqlQueue {
                 let text = format!("the topic {name} is getting more partitions");
                 return Err(Error::of(&QUEUE_UNAVAILABLE).with_message(text));
             }
+
             topic.paused_until_ms = 0;
             for (key, encoded) in messages {
                 let (partition, bytes) = (
@@ -169,9 +174,11 @@ impl Queue for SqlQueue {
                 topic.partitions[partition].end += 1;
                 topic.bytes += bytes;
             }
+
             topic.save(&mut tx).await?;
             tx.signal(name);
         }
+
         tx.insert_rows(
             "catena_queue_messages (place, created_ms, bytes, message)",
             rows,
@@ -249,6 +256,7 @@ impl Queue for SqlQueue {
         if Group::read(&self.database, topic, name).await?.is_none() {
             return Err(not_found("group", name));
         }
+
         let (mut tx, mut group) = self.lock_empty_group(topic, name).await?;
         if !group.members.is_empty() {
             // A member whose lease has ended may just be idle. If so, it joins again after its removal.
@@ -261,6 +269,7 @@ impl Queue for SqlQueue {
                 return Err(has_members(name));
             }
         }
+
         let delete = "DELETE FROM catena_queue_groups WHERE topic = ? AND name = ?";
         tx.execute(delete, values![topic, name]).await?;
         tx.commit().await

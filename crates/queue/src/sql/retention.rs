@@ -42,12 +42,14 @@ async fn pass(database: &Database, retention: Duration, max_bytes: u64) -> Resul
         true => i64::MAX,
         false => now_ms() - millis(retention),
     };
+
     let mut has_more = false;
     for name in topics::names(database).await? {
         let groups = Group::offsets(database, &name).await?;
         let Some(topic) = TopicRow::read(database, &name).await? else {
             continue;
         };
+
         for (partition, stored) in topic.partitions.iter().enumerate() {
             // A topic without groups keeps all its messages, so that the first group to subscribe gets them.
             let committed = groups
@@ -58,6 +60,7 @@ async fn pass(database: &Database, retention: Duration, max_bytes: u64) -> Resul
                 topic.position(partition, stored.start),
                 topic.position(partition, end),
             );
+
             let is_old = "SELECT 1 FROM catena_queue_messages WHERE place = ? AND created_ms < ?";
             if first < after
                 && !database
@@ -84,6 +87,7 @@ async fn delete(
     let mut topic = TopicRow::lock(&mut tx, name, 1).await?;
     let first = topic.position(partition, topic.partitions[partition].start);
     row! { struct Stored { created_ms: i64, bytes: i64 } }
+
     let read =
         &Stored::select("FROM catena_queue_messages WHERE place >= ? AND place < ? ORDER BY place");
     let mut count = 0;
@@ -98,6 +102,7 @@ async fn delete(
         topic.bytes -= row.bytes;
         count += 1;
     }
+
     let delete = "DELETE FROM catena_queue_messages WHERE place >= ? AND place < ?";
     tx.execute(delete, values![first, first + count]).await?;
     topic.partitions[partition].start += count;

@@ -83,6 +83,7 @@ impl SqlSubscription {
             is_idle: false,
             skipped: 0,
         };
+
         let topic = this.read_topic().await?;
         this.check_group(&topic).await?;
         Ok(this)
@@ -106,6 +107,7 @@ impl SqlSubscription {
         );
         self.remove_dead_members(&mut group);
         group.rebalance(self.member, partitions, now, lease_ms);
+
         let mut ends = topic.partitions.iter().zip(&group.committed);
         let is_needed =
             group.members.len() > 1 || ends.any(|(stored, committed)| stored.end != *committed);
@@ -117,6 +119,7 @@ impl SqlSubscription {
             group.rebalance(self.member, partitions, now, lease_ms);
             group.save(tx, &self.topic, &self.group).await?;
         }
+
         self.follow(&group);
         self.is_idle = !is_needed && group.members.len() == 1;
         self.on_check();
@@ -159,6 +162,7 @@ impl SqlSubscription {
         if self.is_idle || Instant::now() >= self.next_check {
             self.check_group(&topic).await?;
         }
+
         let waiting = self.positions.iter().filter_map(|(&partition, position)| {
             let stored = topic.partitions.get(partition)?;
             Some((partition, position.next.max(stored.start)..stored.end))
@@ -170,9 +174,11 @@ impl SqlSubscription {
         let is_caught_up = ranges
             .iter()
             .all(|(_, range)| range.end - range.start <= share);
+
         for (_, range) in &mut ranges {
             range.end = range.end.min(range.start + share);
         }
+
         let deliveries = topic.messages(&self.database, &ranges).await?;
         for (partition, range) in ranges {
             self.positions
@@ -189,6 +195,7 @@ impl SqlSubscription {
         // A restored group can have fewer partitions.
         self.positions
             .retain(|partition, _| *partition < group.owners.len());
+
         for (partition, (owner, &committed)) in
             group.owners.iter().zip(&group.committed).enumerate()
         {
@@ -206,6 +213,7 @@ impl SqlSubscription {
                     Some(known) => known.next.max(committed),
                     None => committed,
                 };
+
                 self.positions
                     .insert(partition, Position { committed, next });
             } else if known.is_some_and(|known| known.next > known.committed) {
@@ -241,6 +249,7 @@ impl Subscription for SqlSubscription {
             group.save(tx, &self.topic, &self.group).await?;
             self.follow(&group);
         }
+
         match std::mem::take(&mut self.has_lost_messages) {
             true => Err(Error::of(&PARTITION_LOST)),
             false => Ok(()),

@@ -93,10 +93,12 @@ impl TopicRow {
         if ranges.is_empty() {
             return Ok(Vec::new());
         }
+
         let condition = vec!["(place >= ? AND place < ?)"; ranges.len()].join(" OR ");
         let bounds = ranges.iter().flat_map(|(partition, range)| {
             [range.start, range.end].map(|offset| Value::from(self.position(*partition, offset)))
         });
+
         // With `ORDER BY`, SQLite would scan the whole table.
         let read = StoredMessage::select(&format!("FROM catena_queue_messages WHERE {condition}"));
         let mut deliveries = Vec::new();
@@ -113,6 +115,7 @@ impl TopicRow {
                 sent_ms: Some(created_ms),
             });
         }
+
         deliveries.sort_by_key(|delivery| (delivery.partition, delivery.offset));
         Ok(deliveries)
     }

@@ -30,6 +30,7 @@ pub(crate) const CASES: &[Case] = &[
 
 async fn new_partitions_keep_the_order_under_load(f: &Fixture) -> Result<()> {
     const BATCH: u32 = 40;
+
     let mut member = f.subscribe("g").await?;
     let operator = connect(&f.url, |_| ()).await?;
     let (has_grown, total, seen) = (Cell::new(false), Cell::new(None), Cell::new(0));
@@ -51,6 +52,7 @@ async fn new_partitions_keep_the_order_under_load(f: &Fixture) -> Result<()> {
         total.set(Some(published.len()));
         anyhow::Ok(published)
     };
+
     let consume = async {
         let (mut first_copies, mut ids) = (Vec::new(), HashSet::new());
         while total.get() != Some(first_copies.len()) {
@@ -68,6 +70,7 @@ async fn new_partitions_keep_the_order_under_load(f: &Fixture) -> Result<()> {
         }
         Ok(first_copies)
     };
+
     let grow = async {
         wait_until("messages flow", WAIT, async || {
             (seen.get() > 0).then_some(())
@@ -77,6 +80,7 @@ async fn new_partitions_keep_the_order_under_load(f: &Fixture) -> Result<()> {
         has_grown.set(true);
         Ok(())
     };
+
     let Ok(result) = timeout(WAIT, async { try_join!(publish, consume, grow) }).await else {
         bail!(
             "has grown: {}; received {} of {:?}; last refusal: {:?}; {:?}",
@@ -87,11 +91,14 @@ async fn new_partitions_keep_the_order_under_load(f: &Fixture) -> Result<()> {
             f.state().await?
         );
     };
+
     let (published, received, ()) = result?;
     assert_received(&received, &published);
+
     let used: BTreeSet<_> = received.iter().map(|delivery| delivery.partition).collect();
     assert!(used.last() >= Some(&4), "{used:?}");
     assert_eq!(f.state().await?.partitions.len(), 7);
+
     member.close().await;
     operator.close().await;
     Ok(())
@@ -102,6 +109,7 @@ async fn no_partition_is_added_while_a_group_lags(f: &Fixture) -> Result<()> {
     f.publish(0..1, 1).await?;
     f.consume("slow", 1).await?;
     f.publish(1..2, 1).await?;
+
     for partitions in [0, 3, 257] {
         assert_fails(
             f.queue.set_partitions(&f.topic, partitions).await,
@@ -109,6 +117,7 @@ async fn no_partition_is_added_while_a_group_lags(f: &Fixture) -> Result<()> {
         );
     }
     f.queue.set_partitions(&f.topic, 4).await?;
+
     let error = f
         .queue
         .set_partitions(&f.topic, 5)

@@ -53,6 +53,7 @@ async fn a_key_has_the_partition_of_kafkas_java_client(f: &Fixture) -> Result<()
     ];
     let messages = hashes.map(|(key, hash)| Message::new(&f.topic, key, hash.to_string()));
     f.queue.publish(&messages).await?;
+
     for delivery in f.consume("g", hashes.len()).await? {
         let hash: i32 = delivery.message.parse()?;
         assert_eq!(delivery.partition, (hash & i32::MAX).cast_unsigned() % 4);
@@ -95,11 +96,13 @@ async fn members_share_the_partitions(f: &Fixture) -> Result<()> {
                 }
             }
         }
+
         if partitions.iter().all(|own| own.len() == 2) {
             assert!(partitions[0].is_disjoint(&partitions[1]));
             break;
         }
     }
+
     // The other member takes over from a member that leaves.
     let [first, mut second] = members;
     first.close().await;
@@ -165,6 +168,7 @@ async fn a_dropped_receive_skips_nothing(f: &Fixture) -> Result<()> {
             break;
         }
     }
+
     let rest = published.len() - received.len();
     received.extend(receive(&mut *member, rest).await?);
     assert_received(&received, &published);
@@ -180,8 +184,10 @@ async fn messages_at_the_limits_arrive_and_others_are_refused(f: &Fixture) -> Re
         ("b".to_owned(), String::new()),
     ]
     .into();
+
     let valid = [largest.clone(), Message::new(&f.topic, "k", "")];
     largest.payload.push(0);
+
     for invalid in [
         largest,
         Message::new(&f.topic, "", ""),
@@ -194,6 +200,7 @@ async fn messages_at_the_limits_arrive_and_others_are_refused(f: &Fixture) -> Re
         assert_fails(f.queue.publish(&batch).await, &INVALID_MESSAGE);
     }
     assert_fails(f.queue.subscribe(&f.topic, "a:b").await, &INVALID_MESSAGE);
+
     f.queue.publish(&[]).await?;
     f.queue.publish(&valid).await?;
     assert_received(&f.consume("g", 2).await?, &valid);

@@ -175,9 +175,11 @@ async fn logins_work_over_tls(f: &Fixture) -> Result<()> {
     let pem = fs::read_to_string(broker()?.authority().path("ca.pem"))?;
     let file = tempfile::NamedTempFile::new()?;
     fs::write(&file, format!("\u{feff}{}", pem.replace('\n', "\r\n")))?;
+
     let ca_file = file.path().display().to_string();
     let (user, password) = (Kafka::USER, Kafka::PASSWORD);
     let url = |mechanism| secure_url(password, &ca_file, mechanism);
+
     // As the instructions of a managed service have it.
     let properties = format!(
         "security.protocol=SASL_SSL&sasl.mechanisms=PLAIN&sasl.username={user}&sasl.password={password}&acks=all"
@@ -186,6 +188,7 @@ async fn logins_work_over_tls(f: &Fixture) -> Result<()> {
         .replace(&format!("{user}:{password}@"), "")
         .replace("tls=true", &properties)
         .replace("ca-file", "ssl.ca.location");
+
     for url in [
         url("")?,
         url("&sasl=plain&replication-factor=1")?,
@@ -279,8 +282,10 @@ async fn records_of_other_producers_become_valid_messages(f: &Fixture) -> Result
     ] {
         send(&producer, record).await?;
     }
+
     let received = f.consume("g", 6).await?;
     assert_eq!(f.queue.read(&f.topic, 0, 0).await?, received);
+
     let messages: Vec<_> = messages_of(&received).collect();
     for (index, message) in messages.iter().enumerate() {
         message.check()?;
@@ -290,6 +295,7 @@ async fn records_of_other_producers_become_valid_messages(f: &Fixture) -> Result
                 .all(|earlier| earlier.id != message.id)
         );
     }
+
     assert!(messages[0].payload.is_empty() && messages[1].payload == b"x");
     assert_eq!(messages[2].key, messages[3].key);
     assert_eq!(messages[5].key, "text");
@@ -300,6 +306,7 @@ async fn transactions_leave_no_lag(f: &Fixture) -> Result<()> {
     let mut member = f.subscribe("g").await?;
     let producer: FutureProducer = other_client()?.set("transactional.id", &f.topic).create()?;
     producer.init_transactions(WAIT)?;
+
     for payload in ["aborted", "committed", "aborted"] {
         producer.begin_transaction()?;
         send(
@@ -312,11 +319,13 @@ async fn transactions_leave_no_lag(f: &Fixture) -> Result<()> {
             _ => producer.abort_transaction(WAIT)?,
         }
     }
+
     // Each transaction has a record and a marker.
     f.until("all markers are written", |topic| {
         topic.partitions[0].end == 6
     })
     .await?;
+
     let mut received = receive(&mut *member, 1).await?;
     while f.state().await?.lag("g") > 0 {
         received.extend(member.receive().await?);
@@ -328,6 +337,7 @@ async fn transactions_leave_no_lag(f: &Fixture) -> Result<()> {
             .eq([b"committed"])
     );
     assert_eq!(f.queue.read(&f.topic, 0, 0).await?, received);
+
     member.close().await;
     Ok(())
 }

@@ -40,6 +40,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(300);
 fn main() -> ExitCode {
     #[cfg(not(feature = "kafka"))]
     eprintln!("skipped: kafka: it needs `--features kafka`");
+
     // The cases mostly wait.
     let mut suite = Suite::with_threads(6);
     for &(back_end, open, own) in BACK_ENDS {
@@ -50,10 +51,12 @@ fn main() -> ExitCode {
             });
         }
     }
+
     #[cfg(feature = "kafka")]
     suite.add_alone(format!("kafka::{}", kafka::LAST_CASE.name()), || {
         run(kafka::open, kafka::LAST_CASE)
     });
+
     let code = suite.run();
     #[cfg(feature = "kafka")]
     if let Err(error) = kafka::stop() {

@@ -98,6 +98,7 @@ async fn concurrent_publishers_lose_nothing(f: &Fixture) -> Result<()> {
         queue.close().await;
         anyhow::Ok(messages)
     };
+
     let publishers = try_join_all(["a", "b", "c", "d"].map(publish));
     let (published, received) = try_join!(publishers, f.consume("g", 800))?;
     assert_received(&received, &published.concat());
@@ -115,6 +116,7 @@ async fn a_member_goes_back_with_a_restored_queue(f: &Fixture) -> Result<()> {
         }
         anyhow::Ok(())
     };
+
     let mut member = f.subscribe("g").await?;
     run("CREATE TABLE THIS_backup AS SELECT * FROM THIS").await?;
     f.publish(0..5, 1).await?;
@@ -122,6 +124,7 @@ async fn a_member_goes_back_with_a_restored_queue(f: &Fixture) -> Result<()> {
     member.commit().await?;
     run("DELETE FROM THIS").await?;
     run("INSERT INTO THIS SELECT * FROM THIS_backup").await?;
+
     let published = f.publish(5..8, 1).await?;
     assert_received(&receive(&mut *member, 3).await?, &published);
     Ok(())
@@ -136,12 +139,14 @@ async fn with_sqlite_a_dead_member_loses_its_partitions_before_its_lease_ends(
     let published = f.messages(0..8, 8);
     queue.publish(&published).await?;
     let dead = queue.subscribe(&f.topic, "g").await?;
+
     // A process that dies leaves its files, without their locks.
     let files = Vec::from_iter(std::fs::read_dir(dir.path().join("queue.db-signals"))?);
     drop(dead);
     for file in files {
         std::fs::File::create(file?.path())?;
     }
+
     let mut successor = queue.subscribe(&f.topic, "g").await?;
     assert_received(&receive(&mut *successor, 8).await?, &published);
     Ok(())

@@ -83,6 +83,7 @@ impl<C: TypeConfig> OpenraftAdapter<C> {
         if silent.unwrap_or(Duration::MAX).min(age) < self.contact_timeout {
             return reported;
         }
+
         let role = match reported.role {
             Role::Leader => Role::Follower,
             other => other,
@@ -131,6 +132,7 @@ impl<C: TypeConfig> OpenraftAdapter<C> {
             Err(RaftError::Fatal(_)) => return ChangeOutcome::Stopped,
             Err(RaftError::APIError(error)) => error,
         };
+
         match error {
             ClientWriteError::ForwardToLeader(to) => match not_leader(&to) {
                 WriteOutcome::NotLeader(leader) => ChangeOutcome::NotLeader(leader),
@@ -187,6 +189,7 @@ fn leadership(
         }
         ServerState::Learner | ServerState::Follower | ServerState::Shutdown => Role::Follower,
     };
+
     Leadership {
         leader,
         term: vote.leader_id.term,
@@ -210,6 +213,7 @@ impl<C: TypeConfig> Consensus for OpenraftAdapter<C> {
             if write.await.is_err() {
                 return WriteOutcome::Stopped;
             }
+
             match applied.await {
                 Ok(Ok(_)) => WriteOutcome::Applied,
                 Ok(Err(error)) => self.write_error(error, term),
@@ -227,6 +231,7 @@ impl<C: TypeConfig> Consensus for OpenraftAdapter<C> {
                 .iter()
                 .filter(|(_, vote)| vote.leader_id == ours.leader_id);
             let confirming = confirming.map(|(id, _)| *id).chain([own]).collect();
+
             let memberships = [
                 state.membership_state.effective(),
                 state.membership_state.committed(),
@@ -239,6 +244,7 @@ impl<C: TypeConfig> Consensus for OpenraftAdapter<C> {
             if !leads || !is_quorum() {
                 return None;
             }
+
             let committed = state.cluster_committed();
             let committed = committed.filter(|id| id.leader_id.term == ours.leader_id.term);
             // The commit index of an earlier term may be lower than what the leader of that term
@@ -276,10 +282,12 @@ impl<C: TypeConfig> Consensus for OpenraftAdapter<C> {
             if metrics.state != ServerState::Leader || !is_recent {
                 return None;
             }
+
             let answers = &self.applier.heartbeat_answers;
             let clock = &self.applier.runtime.clock;
             let mut confirming = answers.within(limit, term, clock.now());
             confirming.insert(self.id);
+
             let memberships = [
                 &metrics.membership_config,
                 &metrics.committed_membership_config,
@@ -307,6 +315,7 @@ impl<C: TypeConfig> Consensus for OpenraftAdapter<C> {
                 &metrics.membership_config,
                 self.id,
             );
+
             let heartbeats = metrics.heartbeat.as_ref();
             let peer = |(id, matched): (&u64, &Option<LogId>)| PeerStatus {
                 id: *id,
@@ -315,6 +324,7 @@ impl<C: TypeConfig> Consensus for OpenraftAdapter<C> {
                     .and_then(|heartbeats| heartbeats.get(id).copied().flatten())
                     .map(|at| now.saturating_duration_since(at.into_inner())),
             };
+
             Status {
                 leader: leadership.leader,
                 term: leadership.term,
@@ -356,6 +366,7 @@ impl<C: TypeConfig> Consensus for OpenraftAdapter<C> {
             loop {
                 metrics.borrow_and_update();
                 let now = adapter.leadership();
+
                 // After a pause of this process, the leader needs time to connect again. Until then,
                 // a client that requires a leader must not be refused.
                 let was_paused = clock.now() > last_check + adapter.contact_timeout / 2;
@@ -364,15 +375,18 @@ impl<C: TypeConfig> Consensus for OpenraftAdapter<C> {
                 if now != last_seen.0 || (was_paused && has_other_leader) {
                     last_seen = (now, clock.now());
                 }
+
                 let age = clock.now().saturating_sub(last_seen.1);
                 let known = adapter.forget_stale_leader(now, age);
                 sender.send_if_modified(|before| std::mem::replace(before, known) != known);
+
                 // openraft ticks five times for each heartbeat. A follower needs that only for an election,
                 // which cannot begin until 3/4 of `contact_timeout` after a heartbeat.
                 let is_following = matches!(now.role, Role::Follower | Role::Learner)
                     && (adapter.accepted_heartbeat.elapsed())
                         .is_some_and(|it| it < adapter.contact_timeout / 4);
                 adapter.raft.runtime_config().tick(!is_following);
+
                 // A leader that becomes silent changes no metrics, so the contact is checked
                 // regularly.
                 let changed = timeout(

@@ -67,6 +67,7 @@ pub(crate) async fn handle_call<C: TypeConfig>(
             if let Some(denial) = deny_outdated_log(adapter, &request) {
                 return Ok(wire::encode_message(&denial));
             }
+
             let answer = match method {
                 method::VOTE => adapter.raft.vote(request).await,
                 _ => adapter.raft.pre_vote(request).await,
@@ -188,6 +189,7 @@ pub(crate) async fn receive_entries<C: TypeConfig>(
         adapter.applier.stop.clone(),
         adapter.applier.leader_contact.clone(),
     );
+
     // openraft polls this stream from a task of its own, which may outlive this function. So the
     // stream must not keep the store open.
     let requests = stream::unfold(
@@ -197,6 +199,7 @@ pub(crate) async fn receive_entries<C: TypeConfig>(
                 leader_contact.record_break();
                 return None;
             };
+
             match append_request::<C>(&history, &leader_contact, from, frame).await {
                 Ok(request) => Some((request, (rx, leader_contact, history))),
                 Err(error) => {
@@ -210,9 +213,11 @@ pub(crate) async fn receive_entries<C: TypeConfig>(
             }
         },
     );
+
     let answers = adapter.raft.stream_append(requests);
     drop(adapter);
     pin_mut!(answers);
+
     let stopped = stop.stopped();
     pin_mut!(stopped);
     loop {
@@ -362,12 +367,14 @@ async fn check_head<C: TypeConfig>(
     if !vote.committed {
         return Err(DecodeError::Invalid("is not from a leader"));
     }
+
     let Some(last) = meta.last_log_id else {
         return Err(DecodeError::Invalid("has no log position"));
     };
     if last.leader_id.term > vote.leader_id.term {
         return Err(DecodeError::Invalid("has a higher term than its sender"));
     }
+
     check_leader(&adapter.applier.history, vote, &[Some(last)]).await?;
     let committed = adapter.committed();
     if committed.is_some_and(|committed| last > committed && last.index <= committed.index) {

@@ -46,6 +46,7 @@ pub(crate) fn check_identity(disk: &dyn Disk, paths: &DataDirPaths) -> Result<()
             remedy: Remedy::OtherDirectory,
         });
     }
+
     let holds = |dir: &Path| disk.list(dir).is_ok_and(|names| !names.is_empty());
     match holds(&paths.wal()) || holds(&paths.snap()) {
         true => Err(StartError::DataDir {
@@ -91,10 +92,12 @@ pub(crate) fn check_log_matches_engine(
             "the first entries of the log are missing",
         ));
     }
+
     // A member applies only what a leader has sent, and syncs its vote for that leader first.
     if applied.is_some() && log.vote.is_none() {
         return Err(refuse(&paths.wal(), "the vote is missing in the log"));
     }
+
     let next = applied.map_or(0, |applied| applied.index + 1);
     if next < begin {
         return Err(refuse(
@@ -139,6 +142,7 @@ pub(crate) fn check_owner(
     let Some(own) = recorded.get(&identity.member_id) else {
         return Ok(());
     };
+
     let refuse = |what: &str| {
         Err(StartError::DataDir {
             path: paths.identity(),
@@ -153,10 +157,12 @@ pub(crate) fn check_owner(
             remedy: Remedy::OtherDirectory,
         })
     };
+
     let shares = |urls: &[String], member: &Member| {
         let is_listed = |own: &String| urls.iter().any(|url| address(url) == address(own));
         member.peer_urls.iter().any(is_listed)
     };
+
     let is_unclaimed = own.name == DEFAULT_NAME && own.client_urls.is_empty();
     if recorded.len() == 1
         && own.peer_urls == [DEFAULT_PEER_URL]
@@ -173,6 +179,7 @@ pub(crate) fn check_owner(
         }
         return Ok(());
     }
+
     if !own.name.is_empty() && own.name != expected.name && !shares(&expected.peer_urls, own) {
         return refuse(&format!(
             "not to {:?} with {}",
@@ -180,6 +187,7 @@ pub(crate) fn check_owner(
             expected.peer_urls.join(",")
         ));
     }
+
     let several = expected.cluster_urls.len() > expected.peer_urls.len();
     if several
         && !recorded
@@ -242,17 +250,20 @@ mod tests {
             ..Member::default()
         };
         let recorded = BTreeMap::from([(1, member(1, "a")), (2, member(2, "b"))]);
+
         let identity = Identity {
             cluster_id: 9,
             member_id: 1,
             incarnation: 7,
         };
+
         let urls = |urls: &[&str]| urls.iter().map(|url| (*url).to_owned()).collect();
         let expected = ExpectedMember {
             name: name.to_owned(),
             peer_urls: urls(&[url]),
             cluster_urls: urls(cluster),
         };
+
         check_owner(
             &DataDirPaths::new(Path::new("/d")),
             &identity,
@@ -267,6 +278,7 @@ mod tests {
         let cluster = ["http://a:1", "http://b:1"];
         assert!(is_accepted("a", "http://a:1", &cluster));
         assert!(is_accepted("renamed", "http://a:1", &cluster));
+
         let with_tls = ["https://a:1", "https://b:1"];
         assert!(is_accepted("a", "https://a:1", &with_tls));
         assert!(is_accepted(
@@ -291,11 +303,13 @@ mod tests {
             peer_urls: vec!["http://a:1".to_owned()],
             cluster_urls: vec!["http://a:1".to_owned(), "http://b:1".to_owned()],
         };
+
         let identity = Identity {
             cluster_id: 9,
             member_id: 1,
             incarnation: 7,
         };
+
         for (name, peer_url, client_urls, is_accepted) in [
             (DEFAULT_NAME, DEFAULT_PEER_URL, 0, true),
             ("a", DEFAULT_PEER_URL, 1, true),

@@ -65,10 +65,12 @@ pub(crate) async fn force(
         );
         return Ok(());
     }
+
     guard.check_may_force()?;
     let stored = stored_membership(store.membership()).map_err(malformed)?;
     let mut history = History::default();
     history.configure(stored.membership());
+
     let (log, applied) = (wal.clone(), store.applied().map(log_id));
     let read = move || history.read(&log, applied).map(|()| history);
     let history = blocking(runtime, "read log", read).await?;
@@ -78,6 +80,7 @@ pub(crate) async fn force(
         .copied()
         .filter(|id| *id != own)
         .collect();
+
     if !others.is_empty() {
         let Some(peer) = history.peers.get(&own).cloned() else {
             return Err(StartError::DataDir {
@@ -88,6 +91,7 @@ pub(crate) async fn force(
                 remedy: Remedy::SEE_MESSAGE,
             });
         };
+
         let entry = entry(own, peer, &others, next_log_id(wal, history.last)?);
         wal.write(records(wal, own, applied, &entry)).await?;
         let removed: Vec<String> = others.iter().map(|id| format!("{id:x}")).collect();
@@ -147,6 +151,7 @@ fn entry(own: u64, peer: Peer, others: &[u64], log_id: LogId) -> Entry {
         .chain([MemberChange::Promote { id: own }])
         .map(|change| Command::new(Request::Member(change)).encode())
         .collect();
+
     let unawaited = BatchId {
         proposer_id: 0,
         seq: 0,

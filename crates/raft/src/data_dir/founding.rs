@@ -43,6 +43,7 @@ pub fn decide(own: &Identity, founders: &[u64], answers: &[Standing]) -> Option<
     if is_recorded(own, answers) {
         return Some(Incarnations::new());
     }
+
     let incarnation_of = |id: u64| {
         answers.iter().find_map(|answer| match answer {
             Standing::Founder(other)
@@ -118,12 +119,14 @@ mod tests {
             incarnation: 10 * member_id,
         };
         let decide = |answers: &[Standing]| decide(&of(7, 1), &[1, 2, 3], answers);
+
         let second = Founder(of(7, 2));
         assert_eq!(
             decide(&[second, Founder(of(7, 3))]),
             Some([(2, 20), (3, 30)].into())
         );
         assert_eq!(decide(&[Running(Some(10))]), Some([].into()));
+
         for third in [
             second,
             Founder(of(8, 3)),

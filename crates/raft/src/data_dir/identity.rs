@@ -83,11 +83,13 @@ fn load_record(disk: &dyn Disk, data_dir: &Path) -> Result<Option<IdentityRecord
     if !disk.exists(&path) {
         return Ok(None);
     }
+
     let refuse = |what: String, remedy: Remedy| StartError::DataDir {
         path: path.clone(),
         what,
         remedy,
     };
+
     let bytes = read_small(disk, &path)?;
     let record: IdentityRecord = codec::decode(&bytes).map_err(|error| match error {
         DecodeError::Format(_) => refuse(error.to_string(), Remedy::OtherVersion),
@@ -96,6 +98,7 @@ fn load_record(disk: &dyn Disk, data_dir: &Path) -> Result<Option<IdentityRecord
             Remedy::Replace,
         ),
     })?;
+
     if record.format > FORMAT {
         let what = format!(
             "the data directory has format {}, this version reads up to {FORMAT}",
@@ -123,6 +126,7 @@ pub fn open(
         write(runtime.disk.as_ref(), data_dir, &identity, 0)?;
         return Ok(identity);
     };
+
     if (identity.cluster_id, identity.member_id) != (cluster_id, member_id) {
         return Err(StartError::DataDir {
             path: DataDirPaths::new(data_dir).identity(),
@@ -304,6 +308,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let runtime = Runtime::system();
         open(&runtime, dir.path(), 1, 2).unwrap();
+
         let path = DataDirPaths::new(dir.path()).identity();
         let newer = IdentityRecord {
             format: FORMAT + 1,
@@ -315,6 +320,7 @@ mod tests {
         assert!(
             refusal(read(runtime.disk.as_ref(), dir.path())).contains("has format 3, this version")
         );
+
         std::fs::write(&path, b"\x01").unwrap();
         assert!(refusal(read(runtime.disk.as_ref(), dir.path())).contains("damaged"));
     }

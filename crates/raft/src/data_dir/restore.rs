@@ -86,6 +86,7 @@ pub async fn restore(
             .list(dir)
             .map_or(true, |names| !names.is_empty())
     };
+
     if runtime.disk.exists(&dir) && is_taken(&dir) {
         return Err(RestoreError::NotEmpty(dir));
     }
@@ -96,15 +97,18 @@ pub async fn restore(
     {
         return Err(RestoreError::Members);
     }
+
     let (disk, log_dir) = (runtime.disk.as_ref(), restore.wal_dir.as_deref());
     if let Some(log_dir) = log_dir {
         wal_dir::check_unused(disk, log_dir)?;
     }
+
     let paths = DataDirPaths::new(&dir).with_wal_dir(log_dir);
     let position = Position {
         term: TERM,
         index: restore.members.len() as u64,
     };
+
     let new_cluster = NewCluster {
         cluster_id: restore.cluster_id,
         membership: membership(&restore.members).ok_or(RestoreError::Members)?,
@@ -113,15 +117,18 @@ pub async fn restore(
         revision_bump: restore.revision_bump,
     };
     let first = new_cluster.members.iter().map(|member| member.id).min();
+
     let identity = identity::Identity {
         cluster_id: restore.cluster_id,
         member_id: restore.member_id,
         incarnation: runtime.random.next_u64(),
     };
+
     disk.create_dir_all(paths.member())
         .map_err(|error| small_file::io(paths.member(), error))?;
     wal_dir::claim(disk, &dir, log_dir, &identity)?;
     import_file(runtime, restore.engine, &paths, file, new_cluster).await?;
+
     write_log(
         runtime,
         &paths,
@@ -129,9 +136,11 @@ pub async fn restore(
         first.unwrap_or(restore.member_id),
     )
     .await?;
+
     // A flag that is left from an earlier recovery must not remove the new members.
     force_new_cluster::create_marker(disk, &paths)?;
     small_file::replace(disk, &paths.restored(), b"")?;
+
     // The file may have users and roles, which an older version would ignore.
     identity::write(disk, &dir, &identity, LEVEL)?;
     Ok(())
@@ -181,6 +190,7 @@ async fn write_log(
         Wal::open(&runtime_of_wal, &dir, Options::default())
     });
     let (wal, _) = opened.await?;
+
     let upto: LogId = wire::log_id(position.term, position.index);
     let vote = Vote::new(TERM, voted_for);
     let records = vec![

@@ -90,6 +90,7 @@ pub fn claim(
         };
         return Err(refuse(&default_dir, what));
     }
+
     let recorded = read_text(disk, &paths.wal_dir_record())?;
     match read_text(disk, &dir.join(OWNER))? {
         Some(owner) if owner == own => {}
@@ -108,6 +109,7 @@ pub fn claim(
             replace(disk, &dir.join(OWNER), own.as_bytes())?;
         }
     }
+
     let current = is_separate.then(|| dir.to_string_lossy().into_owned());
     let record = paths.wal_dir_record();
     match current {
@@ -133,6 +135,7 @@ fn check_first_use(
     if recorded.is_none() && !disk.exists(&paths.snap()) {
         return Ok(());
     }
+
     let last = recorded.map(|last| format!(", it was last in {last}"));
     let what = format!(
         "the log is missing{}: check --wal-dir and that its disk is mounted; if the log is lost, \
@@ -230,6 +233,7 @@ mod tests {
         start(root, Some("log"), &IDENTITY).unwrap();
         fs::create_dir(root.join("etcd")).unwrap();
         fs::write(root.join("etcd/0-0.wal"), "x").unwrap();
+
         let reborn = Identity {
             incarnation: 4,
             ..IDENTITY
@@ -244,6 +248,7 @@ mod tests {
             assert!(error.contains(text), "{wal_dir:?}: {error}");
         }
         assert!(!root.join("empty").exists());
+
         start(root, Some("log"), &IDENTITY).unwrap();
         for (name, is_unused) in [("log", false), ("etcd", false), ("empty", true)] {
             let checked = check_unused(&SystemDisk, &root.join(name));

@@ -98,6 +98,7 @@ mod tests {
             (5, &[1, 1, 900, 900], false),
             (5, &[1, 1, 1], true),
         ];
+
         for (count, millis, expected) in cases {
             let conditions = millis.iter().map(|millis| PeerCondition {
                 disk_latency: Duration::from_millis(*millis),
@@ -127,6 +128,7 @@ mod tests {
             (1, true, 1, 2),
             (9, true, 0, 0),
         ];
+
         let mut progress = Progress::default();
         for (second, (index, has_work, receiving, stalled)) in (0..).zip(samples) {
             let now = Duration::from_secs(second);

@@ -103,6 +103,7 @@ impl HistoryGuard {
         if let Some(applied) = order.applied {
             state.has_unsaved_terms = state.terms.record(applied, None);
         }
+
         Ok(Self {
             is_restored: disk.exists(&paths.restored()),
             runtime,
@@ -322,10 +323,12 @@ impl HistoryGuard {
         if self.stop.get().is_some() {
             return;
         }
+
         let what = format!(
             "{cause}; keep its files, which may have the only copy of some writes \
              (docs/store/rollbacks.md)"
         );
+
         let stop = self.stop.clone();
         // The member must stop even if the caller is cancelled, so both steps are one task.
         self.save(move |disk, paths| {

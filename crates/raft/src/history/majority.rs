@@ -108,6 +108,7 @@ mod tests {
             (&[1, 2, 3], &[3, 4, 5], true),
             (&[1, 2, 3], &[3, 4], false),
         ];
+
         for (own, supporters, expected) in cases {
             let gives_way = is_outnumbered(&voters(own), &voters(supporters));
             assert_eq!(gives_way, expected, "{own:?} against {supporters:?}");

@@ -222,6 +222,7 @@ async fn read_response(
         }
         response => response?,
     };
+
     let report =
         wire::decode_message(&body).map_err(|error| NetError::Lost(format!("answer {error}")))?;
     if !is_stranger {

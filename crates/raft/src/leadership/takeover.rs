@@ -83,6 +83,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     loop {
         let known = *leadership.borrow_and_update();
         shared.takeover.failed_probes.store(0, Ordering::Relaxed);
+
         let watch = async {
             let LeaderLocation::Remote(leader) = shared.locate(known) else {
                 return std::future::pending().await;
@@ -94,6 +95,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             };
             join(listen, probe_leader(&shared, leader, known.term)).await;
         };
+
         tokio::select! {
             biased;
             changed = leadership.changed() => if changed.is_err() { return },
@@ -148,6 +150,7 @@ async fn probe_fails(shared: &Shared, leader: u64) -> bool {
                 .network
                 .call(leader, method::GET_VOTE, Bytes::new(), PROBE_CALLS * step),
         );
+
         let answer = async {
             while let Some(answer) = calls.next().await {
                 if matches!(answer, Ok(_) | Err(NetError::Refused(_))) {
@@ -156,6 +159,7 @@ async fn probe_fails(shared: &Shared, leader: u64) -> bool {
             }
             std::future::pending().await
         };
+
         let is_answered = timeout(shared.runtime.clock.as_ref(), step, answer)
             .await
             .is_some();
@@ -238,20 +242,24 @@ async fn try_to_take_over(shared: &Shared, leader: u64, term: u64) {
     if !voters.contains(&own) || !history.may_lead(history.order().last()) {
         return;
     }
+
     let (heard, is_silent) = (last_contact(shared), is_silent(shared));
     let is_unreachable = is_unreachable(shared);
     let has_failed = is_silent || is_unreachable || is_port_closed(shared, leader).await;
     if !has_failed || !back(shared, own) {
         return;
     }
+
     let request = TakeoverRequest {
         term,
         last_entry: shared.consensus.last_entry().await,
         is_port_closed: !is_silent && !is_unreachable,
     };
+
     let others = voters.iter().filter(|id| ![own, leader].contains(id));
     let others = others.copied().collect();
     let has_quorum = ask_voters(shared, others, voters.len() / 2, request).await;
+
     let is_still_lost = is_unreachable || last_contact(shared) == heard;
     if has_quorum && is_still_lost && back(shared, own) {
         let reason = match (is_silent, is_unreachable) {
@@ -305,6 +313,7 @@ async fn agrees(shared: &Shared, candidate: u64, request: TakeoverRequest) -> bo
     if known.term != request.term {
         return false;
     }
+
     let has_failed = is_silent(shared)
         || is_unreachable(shared)
         || (request.is_port_closed && is_port_closed(shared, leader).await);

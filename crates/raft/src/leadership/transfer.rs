@@ -83,11 +83,13 @@ pub(crate) async fn before_stop(shared: &Shared, limit: Duration) {
     if shared.leader() != LeaderLocation::Local {
         return;
     }
+
     let hook = shared.transfer_hook.lock().take();
     run_hook(shared, hook).await;
     if shared.leader() != LeaderLocation::Local {
         return;
     }
+
     // When the whole cluster stops, the successor may stop before it takes over. Then the next one
     // is tried.
     let mut stopped = Vec::new();
@@ -178,9 +180,11 @@ async fn transfer(shared: &Shared, to: u64) -> Result<(), MoveError> {
     let Ok(_no_membership_change) = shared.reconfiguring.acquire().await else {
         return Err(MoveError::Stopped);
     };
+
     wait_until_caught_up(shared, to, LAG_MAX).await?;
     let _pause = ProposalPause::begin(shared);
     wait_until_caught_up(shared, to, 0).await?;
+
     let own = shared.identity.member_id;
     let (from_hex, to_hex) = (format!("{own:x}"), format!("{to:x}"));
     tracing::info!(
@@ -190,6 +194,7 @@ async fn transfer(shared: &Shared, to: u64) -> Result<(), MoveError> {
         "leadership transfer starting"
     );
     shared.consensus.transfer(to).await;
+
     let mut leadership = shared.leadership.clone();
     let is_other = |leader: &u64| *leader != own;
     let moved = leadership.wait_for(|known| known.leader.as_ref().is_some_and(is_other));
@@ -200,6 +205,7 @@ async fn transfer(shared: &Shared, to: u64) -> Result<(), MoveError> {
         new_leader_member_id = leader.map(|id| format!("{id:x}")),
         "leadership transfer finished"
     );
+
     match leader == Some(to) {
         true => Ok(()),
         // A third member has won the election.

@@ -54,6 +54,7 @@ impl LogMeter {
             proposals: entries,
             ..LogSize::default()
         };
+
         // The first snapshot after the start purges these entries. If only the second one did, a
         // member that always restarts before it would never purge its log.
         let old = entries.saturating_sub(bounds.proposals_keep);
@@ -62,6 +63,7 @@ impl LogMeter {
             proposals: old,
             bytes: 0,
         });
+
         Self {
             bounds,
             end,
@@ -106,6 +108,7 @@ impl LogMeter {
         let is_old = |sample: &&LogSize| sample.proposals <= proposals || sample.bytes <= bytes;
         let retained_max = CATCH_UP_FACTOR.saturating_mul(self.bounds.bytes_max);
         let too_old = self.end.bytes.saturating_sub(retained_max);
+
         let purge_to = self.samples.iter().take_while(is_old).last()?.index;
         let purge_to = limit(purge_to).map_or(purge_to, |limit| limit.min(purge_to));
         let mut upto = None;
@@ -176,6 +179,7 @@ mod tests {
         for index in 0..200 {
             meter.applied(index, 1, 1 << 20);
         }
+
         let asked = std::cell::Cell::new(0);
         let limit = |limit| {
             let asked = &asked;
@@ -187,6 +191,7 @@ mod tests {
         assert_eq!(meter.snapshot_taken(limit(20)), Some(20));
         assert_eq!(asked.get(), 135);
         assert_eq!(meter.snapshot_taken(limit(20)), None);
+
         for index in 200..300 {
             meter.applied(index, 1, 1 << 20);
         }

@@ -12,6 +12,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         if !shared.applier.meter.lock().is_due() {
             continue;
         }
+
         // Only entries that the engine has made durable may be purged. openraft does not ensure
         // this: after a restart it treats entries that are applied again as covered by a snapshot.
         let Ok(durable) = shared.applier.flush().await else {
@@ -21,6 +22,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             continue;
         };
         shared.consensus.snapshot(last).await;
+
         let peers = shared.consensus.status().peers;
         let tracker = &shared.applier.snapshot_tracker;
         let limit = |upto| tracker.purge_limit(upto, &peers, shared.now());

@@ -100,6 +100,7 @@ impl SnapshotTracker {
             let Some(peer) = peers.iter().find(|peer| peer.id == *follower) else {
                 return false;
             };
+
             let mut follower_has = sent.index;
             if let Some(installed_at) = sent.installed_at {
                 let since = now.saturating_sub(installed_at);
@@ -111,6 +112,7 @@ impl SnapshotTracker {
                     return false;
                 }
             }
+
             if follower_has < upto {
                 limit = Some(limit.map_or(follower_has, |limit| limit.min(follower_has)));
             }

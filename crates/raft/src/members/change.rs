@@ -65,6 +65,7 @@ pub(crate) async fn change(
             ChangeAttempt::Failed(error) => return Err(error),
             ChangeAttempt::Again => {}
         }
+
         if shared.stop.get().is_some() {
             return Err(MemberError::Stopped);
         }
@@ -128,12 +129,14 @@ async fn change_as_leader(shared: &Shared, request: &MemberRequest) -> ChangeAtt
     if wait_until_ready(shared).await.is_none() {
         return ChangeAttempt::Again;
     }
+
     loop {
         let configuration = shared.consensus.configuration();
         let mut view = cluster_view(shared, &configuration);
         if let MemberRequest::Remove { id } = request {
             confirm_connected(shared, &mut view, *id).await;
         }
+
         let plan = match plan::plan(request, &view) {
             Ok(plan) => plan,
             Err(error) => return ChangeAttempt::Failed(error),
@@ -186,6 +189,7 @@ pub(super) async fn confirm_connected(shared: &Shared, view: &mut ClusterView, r
                 .await,
         )
     });
+
     for (id, answer) in join_all(calls).await {
         // An older member may refuse the method.
         if !matches!(answer, Ok(_) | Err(NetError::Refused(_))) {
@@ -206,12 +210,14 @@ pub(super) fn cluster_view(shared: &Shared, configuration: &Configuration) -> Cl
         .map(|peer| peer.id)
         .collect();
     connected.insert(own);
+
     let mut matched: BTreeMap<u64, u64> = status
         .peers
         .iter()
         .map(|peer| (peer.id, peer.matched.unwrap_or(0)))
         .collect();
     matched.insert(own, status.last_index);
+
     ClusterView {
         members: shared.applier.reader.members(),
         voters: configuration.voters.clone(),
@@ -237,6 +243,7 @@ pub(super) async fn apply_plan(
     if !configuration.voters.contains(&shared.identity.member_id) {
         return ChangeOutcome::NotLeader(None);
     }
+
     let (batch_id, mut outcomes) = shared.applier.pending.register();
     let encode = |record| Command::new(record).encode();
     let records = Vec::from_iter(plan.records.into_iter().map(encode));
@@ -244,6 +251,7 @@ pub(super) async fn apply_plan(
         true => EncodedBatch::default(),
         false => batch::encode(batch_id, records.iter()),
     };
+
     let consensus = &shared.consensus;
     let changed = match plan.address_change {
         Some((id, peer)) => {
@@ -257,6 +265,7 @@ pub(super) async fn apply_plan(
                 .await
         }
     };
+
     shared.applier.pending.forget(batch_id);
     if changed == ChangeOutcome::Applied
         && let Ok(outcomes) = outcomes.try_recv()

@@ -129,6 +129,7 @@ pub(crate) async fn require(
         if shared.level.get() >= level {
             break;
         }
+
         let holdouts: Vec<Holdout> = answers
             .iter()
             .filter(|(_, answer)| answer.is_none_or(|answer| answer.supported < level))
@@ -137,11 +138,14 @@ pub(crate) async fn require(
                 is_older: answer.is_some(),
             })
             .collect();
+
         if !holdouts.is_empty() {
             return Err(LevelError::Members(holdouts));
         }
+
         // A member may have been added that was not asked.
         reads.ensure_linearizable(shared).await?;
+
         let members = shared.applier.reader.members();
         let asked = answers.iter().map(|(member, _)| &member.id);
         if members.present.keys().eq(asked) {
@@ -200,6 +204,7 @@ pub(crate) async fn adopt(shared: &Shared, level: u32) -> Result<(), StartError>
     if shared.level.get() >= level {
         return Ok(());
     }
+
     let (known, disk) = (shared.level.clone(), shared.runtime.disk.clone());
     let data_dir = shared.data_dir.clone();
     blocking(&shared.runtime, "save level", move || {

@@ -140,10 +140,12 @@ fn add(
     if view.url_is_taken(peer_urls, None) {
         return Err(MemberError::PeerUrlExists);
     }
+
     let learners = view.members.present.len() - listed;
     if is_learner && learners >= view.learners_max {
         return Err(MemberError::TooManyLearners);
     }
+
     let mut plan = view.unchanged();
     plan.peers.insert(id, new_peer(peer_urls));
     plan.records
@@ -163,12 +165,14 @@ fn remove(view: &ClusterView, id: u64) -> Result<MembershipPlan, MemberError> {
             return Err(MemberError::Unhealthy);
         }
     }
+
     let mut plan = view.unchanged();
     plan.voters.remove(&id);
     plan.peers.remove(&id);
     if plan.voters.is_empty() {
         return Err(MemberError::NotEnoughStarted);
     }
+
     plan.records
         .push(Request::Member(MemberChange::Remove { id }));
     Ok(plan)
@@ -181,6 +185,7 @@ fn promote(view: &ClusterView, id: u64) -> Result<MembershipPlan, MemberError> {
     if member.is_learner && !ready {
         return Err(MemberError::LearnerNotReady);
     }
+
     let listed = view.listed_voters().count();
     let started = view.started_voters(None) + usize::from(!member.name.is_empty());
     if view.strict && started < quorum(listed + 1) {
@@ -189,6 +194,7 @@ fn promote(view: &ClusterView, id: u64) -> Result<MembershipPlan, MemberError> {
     if !member.is_learner {
         return Err(MemberError::NotLearner);
     }
+
     let mut plan = view.unchanged();
     plan.voters.insert(id);
     plan.records
@@ -250,6 +256,7 @@ mod tests {
             client_urls: Vec::new(),
             is_learner: false,
         };
+
         let ids = 1..=voters;
         ClusterView {
             members: Arc::new(Members {

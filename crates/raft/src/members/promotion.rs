@@ -23,6 +23,7 @@ pub(crate) async fn promote_pending(shared: Arc<Shared>) {
             LeaderLocation::Local => pending(&shared),
             LeaderLocation::Remote(_) | LeaderLocation::Unknown => BTreeSet::new(),
         };
+
         if pending.is_empty() {
             let gone = tokio::select! {
                 biased;
@@ -59,6 +60,7 @@ async fn promote_one(shared: &Shared, pending: &BTreeSet<u64>) {
     let Ok(_lock) = shared.reconfiguring.acquire().await else {
         return;
     };
+
     let configuration = shared.consensus.configuration();
     let status = shared.consensus.status();
     let caught_up = status.peers.iter().find(|peer| {
@@ -69,11 +71,13 @@ async fn promote_one(shared: &Shared, pending: &BTreeSet<u64>) {
                 .is_some_and(|silent| silent < shared.settings.election)
             && peer.matched.unwrap_or(0) + PENDING_LAG_MAX >= status.last_index
     });
+
     let Some(peer) = caught_up else {
         return;
     };
     let mut voters = configuration.voters.clone();
     voters.insert(peer.id);
+
     let plan = MembershipPlan {
         voters,
         peers: configuration.peers.clone(),

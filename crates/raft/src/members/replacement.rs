@@ -76,12 +76,14 @@ pub(crate) async fn grant(shared: &Shared, request: &PlaceRequest) -> Result<Pla
     if shared.leader() != LeaderLocation::Local {
         return Err(PlaceError::NoQuorum);
     }
+
     let _lock = shared
         .reconfiguring
         .acquire()
         .await
         .map_err(|_stopped| PlaceError::NoQuorum)?;
     wait_until_ready(shared).await.ok_or(PlaceError::NoQuorum)?;
+
     let configuration = shared.consensus.configuration();
     let mut view = cluster_view(shared, &configuration);
     let old = listed_member(&view, request)?.clone();
@@ -93,11 +95,13 @@ pub(crate) async fn grant(shared: &Shared, request: &PlaceRequest) -> Result<Pla
     if old.id == request.new_id || is_unused(&view, &old, request) {
         return Ok(place(old.id));
     }
+
     confirm_connected(shared, &mut view, old.id).await;
     let plan = plan(&view, &old, request.new_id, &shared.applier.reader.alarms())?;
     if apply_plan(shared, &configuration, plan).await != ChangeOutcome::Applied {
         return Err(PlaceError::NoQuorum);
     }
+
     tracing::warn!(
         name = old.name,
         old_member_id = format_args!("{:x}", old.id),
@@ -151,6 +155,7 @@ fn plan(
     if view.members.removed.contains(&new_id) || view.members.present.contains_key(&new_id) {
         return Err(PlaceError::NotListed);
     }
+
     // A replacement has its name from the start, unlike a member that was added.
     let is_catching_up =
         |member: &&Member| !member.name.is_empty() && !view.voters.contains(&member.id);
@@ -159,13 +164,16 @@ fn plan(
     {
         return Err(PlaceError::OtherReplacement(other.name.clone()));
     }
+
     let mut plan = view.unchanged();
     plan.voters.remove(&old.id);
     if plan.voters.intersection(&view.connected).count() < quorum(plan.voters.len()) {
         return Err(PlaceError::NoQuorum);
     }
+
     plan.peers.remove(&old.id);
     plan.peers.insert(new_id, new_peer(&old.peer_urls));
+
     let new = Member {
         id: new_id,
         client_urls: Vec::new(),
@@ -173,6 +181,7 @@ fn plan(
     };
     plan.records
         .extend([MemberChange::Remove { id: old.id }, MemberChange::Add(new)].map(Request::Member));
+
     for alarm in alarms.iter().filter(|alarm| alarm.member_id == old.id) {
         plan.records.push(Request::Alarm(pb::AlarmRequest {
             action: AlarmAction::Deactivate.into(),

@@ -104,16 +104,19 @@ mod tests {
     fn single_member_until_another_is_appended() {
         let single_member = SingleMember::new(7);
         assert!(!single_member.is_single(), "nothing is known");
+
         let own = members(&[7], &[7]);
         single_member.before_append(&entry(0, own.clone()));
         assert!(!single_member.is_single(), "not applied");
         single_member.membership_applied(0, &own);
         assert!(single_member.is_single());
+
         single_member.before_append(&entry(5, members(&[7, 8], &[7])));
         assert!(
             !single_member.is_single(),
             "the other member is a learner, which answers clients too"
         );
+
         single_member.membership_applied(0, &own);
         assert!(
             !single_member.is_single(),

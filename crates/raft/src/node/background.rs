@@ -93,6 +93,7 @@ async fn bootstrap(shared: Arc<Shared>, initial: Option<Vec<Member>>) {
     if shared.consensus.is_initialized().await {
         return;
     }
+
     let peer = |member: &Member| Peer {
         name: member.name.clone(),
         peer_urls: member.peer_urls.clone(),
@@ -101,6 +102,7 @@ async fn bootstrap(shared: Arc<Shared>, initial: Option<Vec<Member>>) {
         .iter()
         .map(|member| (member.id, peer(member)))
         .collect();
+
     let own = shared.identity.member_id;
     let turn = first_members.keys().take_while(|id| **id < own).count();
     let wait = shared.settings.election * u32::try_from(turn).unwrap_or(u32::MAX);
@@ -108,6 +110,7 @@ async fn bootstrap(shared: Arc<Shared>, initial: Option<Vec<Member>>) {
     if shared.consensus.is_initialized().await {
         return;
     }
+
     match shared.consensus.initialize(first_members).await {
         Ok(true) => tracing::info!("bootstrapped cluster"),
         Ok(false) => {}

@@ -162,6 +162,7 @@ impl Config {
             removed_leader_step_down: openraft::StepDownPolicy::After(150),
             ..openraft::Config::default()
         };
+
         let config = config
             .validate()
             .map_err(|error| StartError::Config(error.to_string()))?;

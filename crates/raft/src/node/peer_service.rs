@@ -65,6 +65,7 @@ impl Service for PeerService {
         {
             return Box::pin(std::future::ready(()));
         }
+
         match method {
             method::APPEND => self.shared.consensus.receive_entries(from, stream),
             method::SNAPSHOT => self.shared.consensus.receive_snapshot(from, stream),

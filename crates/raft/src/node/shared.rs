@@ -159,6 +159,7 @@ impl Shared {
                     "leader changed"
                 );
             }
+
             known = now;
             if leadership.changed().await.is_err() {
                 return;

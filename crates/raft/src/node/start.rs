@@ -44,11 +44,13 @@ pub(crate) async fn start<C: TypeConfig>(
     check_ownership(&runtime, &config)?;
     let level = identity::level(runtime.disk.as_ref(), &config.data_dir)?;
     config.level.set(level);
+
     let stop = StopSignal::new();
     let (applier, engine_requests) = open(&runtime, &config, stop.clone()).await?;
     if let Some(initial) = config.initial.as_deref().filter(|_| is_new(&applier)) {
         config.addresses.replace(addresses(initial));
     }
+
     // openraft takes snapshots while it starts, so the flush task must run before.
     let mut tasks = vec![runtime.tasks.spawn(
         "flush",
@@ -59,6 +61,7 @@ pub(crate) async fn start<C: TypeConfig>(
         config.catch_up_bytes_min,
         config.log_bytes_max,
     ));
+
     let client_factory = RaftClientFactory {
         network: network.clone(),
         runtime: runtime.clone(),
@@ -73,6 +76,7 @@ pub(crate) async fn start<C: TypeConfig>(
         stall_timeout: 2 * config.election,
         heartbeat_timeout: config.election / 2,
     };
+
     let raft = Raft::<C, StateMachineHandle>::new(
         config.identity.member_id,
         openraft_config.clone(),
@@ -89,6 +93,7 @@ pub(crate) async fn start<C: TypeConfig>(
     )
     .await
     .map_err(|fatal| StartError::Raft(fatal.to_string()))?;
+
     let consensus: Arc<dyn Consensus> = Arc::new(OpenraftAdapter {
         raft,
         applier: applier.clone(),
@@ -99,18 +104,22 @@ pub(crate) async fn start<C: TypeConfig>(
         sync_wait_max: config.total_request_timeout(),
         snapshot_timeout: openraft_config.install_snapshot_timeout(),
     });
+
     // openraft publishes the recovered configuration when its task has begun to run. It answers
     // only after that.
     consensus.is_initialized().await;
+
     let configuration = consensus.configuration();
     if let Some(log_id) = configuration.log_id {
         applier
             .single_member
             .recovered(log_id.index, configuration.peers.into_keys());
     }
+
     let (leadership_sender, leadership) = watch::channel(Leadership::default());
     let tracking = consensus.track_leadership(leadership_sender);
     tasks.push(runtime.tasks.spawn("leadership", tracking));
+
     let shared = Arc::new(Shared {
         identity: config.identity,
         data_dir: config.data_dir.clone(),
@@ -133,6 +142,7 @@ pub(crate) async fn start<C: TypeConfig>(
         monitor: Monitor::default(),
     });
     config.introducer.attach(&shared);
+
     let (proposals, proposal_receiver) = ProposalQueue::new();
     let (reads, pending_reads) = ReadIndexQueue::new();
     for (name, task) in background(&shared, proposal_receiver, pending_reads, config.initial) {
@@ -256,6 +266,7 @@ fn log_recovery(recovered: &RecoverySummary) {
              acknowledged"
         );
     }
+
     tracing::info!(
         first = recovered.first,
         last = recovered.last,

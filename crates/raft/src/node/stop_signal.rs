@@ -28,6 +28,7 @@ impl StopSignal {
         if !first {
             return;
         }
+
         match reason {
             StopCause::Requested => {}
             // An operator has requested the removal, so it is no error.

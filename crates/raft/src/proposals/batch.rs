@@ -78,10 +78,12 @@ pub(crate) fn head(batch: &EncodedBatch) -> Result<(BatchId, usize), BatchError>
     if bytes.len() < HEAD_BYTES {
         return Err(BatchError::Short);
     }
+
     let format = bytes.get_u8();
     if format != FORMAT {
         return Err(BatchError::Format(format));
     }
+
     let batch_id = BatchId {
         proposer_id: bytes.get_u64_le(),
         seq: bytes.get_u64_le(),
@@ -97,6 +99,7 @@ pub(crate) fn head(batch: &EncodedBatch) -> Result<(BatchId, usize), BatchError>
 pub(crate) fn decode(batch: &EncodedBatch) -> Result<(BatchId, Vec<Command>), BatchError> {
     let (batch_id, count) = head(batch)?;
     let mut bytes = batch.0.slice(HEAD_BYTES..);
+
     // A decoded command takes far more memory than the four bytes of its length here. So a wrong
     // count must not decide how much memory is reserved.
     let mut commands = Vec::with_capacity(count.min(COUNT_TRUSTED));
@@ -110,6 +113,7 @@ pub(crate) fn decode(batch: &EncodedBatch) -> Result<(BatchId, Vec<Command>), Ba
         }
         commands.push(Command::decode(&bytes.split_to(len))?);
     }
+
     match bytes.len() {
         0 => Ok((batch_id, commands)),
         left => Err(BatchError::Trailing(left)),

@@ -204,6 +204,7 @@ impl Batcher {
         if self.is_paused() {
             return Some(now + RETRY_PAUSE);
         }
+
         match (self.shared.leader(), self.in_flight.is_empty()) {
             // A change of the leader wakes this task by itself.
             (LeaderLocation::Unknown, _) => None,
@@ -313,6 +314,7 @@ mod tests {
             batch_len(&vec![(8, 0); BATCH_PROPOSALS_MAX + 1]),
             BATCH_PROPOSALS_MAX
         );
+
         assert_eq!(
             batch_len(&[(BATCH_BYTES_MAX + 1, 0), (8, 0)]),
             1,

@@ -101,6 +101,7 @@ pub(super) async fn send(
         appended_since_term: None,
         open_call: None,
     };
+
     let left = time_left(&shared, &sent.proposals);
     match to.leader == shared.identity.member_id {
         true => append(&shared, sent, commands, left).await,
@@ -146,6 +147,7 @@ async fn forward(
         Some(_) => method::PROPOSE_IN_TERM,
         None => method::PROPOSE,
     };
+
     let network = shared.network.clone();
     let mut call = Box::pin(async move { network.call(leader, method, body, left).await });
     let answer: Result<Bytes, NetError> = tokio::select! {
@@ -159,6 +161,7 @@ async fn forward(
             return BatchResult::InDoubt(sent);
         }
     };
+
     match &answer {
         Err(NetError::Refused(text)) if method::is_unknown_method_refusal(text) => {
             shared.applier.pending.forget(sent.id);
@@ -168,6 +171,7 @@ async fn forward(
         Err(NetError::Unreachable(_)) => shared.applier.leader_contact.record_break(),
         Ok(_) | Err(_) => {}
     }
+
     match propose_response(answer) {
         // The outcomes arrive when this member has applied the entry too, which is soon unless it
         // is far behind.
@@ -257,6 +261,7 @@ pub(super) async fn resolve_in_doubt(
         () = shared.runtime.clock.sleep(left) => Some(timeout_error::outcome_unknown),
     };
     pending.forget(sent.id);
+
     // The batch may have been applied just now, on another thread.
     if let Ok(outcomes) = sent.outcomes.try_recv() {
         answer_all(sent.proposals, outcomes);
@@ -265,6 +270,7 @@ pub(super) async fn resolve_in_doubt(
     let Some(error) = error else {
         return Some(sent.proposals);
     };
+
     for proposal in sent.proposals {
         let error = error(&shared, &proposal);
         proposal.answer(Err(error));

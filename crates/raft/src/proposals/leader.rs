@@ -29,12 +29,14 @@ pub(crate) async fn propose_as_leader(
     if commands.iter().map(Bytes::len).sum::<usize>() > COMMAND_BYTES_MAX {
         return Err(ProposeError::TooLarge);
     }
+
     let (id, mut outcomes) = shared.applier.pending.register();
     let write = shared
         .consensus
         .write(batch::encode(id, commands.iter()), Some(term));
     let limit = shared.settings.total_request_timeout;
     let written = timeout(shared.runtime.clock.as_ref(), limit, write).await;
+
     shared.applier.pending.forget(id);
     match written {
         Some(WriteOutcome::Applied) => outcomes.try_recv().map_err(|_| ProposeError::Stopped),
@@ -65,6 +67,7 @@ pub(crate) async fn forwarded(
     if shared.transferring.load(Ordering::Relaxed) {
         return ProposeResponse::NotNow;
     }
+
     let left = Duration::from_millis(left_millis.into()).min(shared.settings.total_request_timeout);
     let write = shared.consensus.write(commands, fence);
     match timeout(shared.runtime.clock.as_ref(), left, write).await {

@@ -79,6 +79,7 @@ impl ProposalQueue {
         if apply_is_behind(shared) {
             return Err(ProposeError::TooManyRequests);
         }
+
         let (reply, outcome) = oneshot::channel();
         let admitted = shared.now();
         let proposal = Proposal {
@@ -89,6 +90,7 @@ impl ProposalQueue {
             leaderless: shared.leader() == LeaderLocation::Unknown,
             _permit: permit,
         };
+
         match self.sender.try_send(proposal) {
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Full(_)) => return Err(ProposeError::TooManyRequests),

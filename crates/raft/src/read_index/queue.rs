@@ -56,6 +56,7 @@ impl ReadIndexQueue {
         if shared.single_member_term().is_some() {
             return Ok(());
         }
+
         let deadline = shared.now() + shared.settings.total_request_timeout;
         let index = self.read_index(deadline).await?;
         let reader = &shared.applier.reader;
@@ -65,6 +66,7 @@ impl ReadIndexQueue {
         {
             return Ok(());
         }
+
         let left = deadline.saturating_sub(shared.now());
         let applied = reader.wait_applied(index);
         timeout(shared.runtime.clock.as_ref(), left, applied)
@@ -83,6 +85,7 @@ impl ReadIndexQueue {
         if shared.leader() != LeaderLocation::Local {
             return ReadIndexResponse::Refused(LinearizableReadError::NotLeader);
         }
+
         let confirmed = match wire::decode(vote) {
             Ok(vote) => {
                 let votes = vec![(from, vote)];
@@ -94,6 +97,7 @@ impl ReadIndexQueue {
             Some(index) => Ok(index),
             None => self.read_index(shared.now() + ROUND_TIMEOUT).await,
         };
+
         match index {
             Ok(index) => {
                 // The follower now waits until it has applied this index, so it needs the commit

@@ -46,9 +46,11 @@ pub(super) async fn run_rounds(shared: Arc<Shared>, mut queue: PendingReads, sou
                 None => return,
             }
         }
+
         // Reads that other tasks send in the same turn of the runtime share this round.
         tokio::task::yield_now().await;
         queue.drain_into(&mut waiting);
+
         if batch_delay.poll_delay(waiting.len(), shared.now()) {
             let mut delay = shared.runtime.clock.sleep(DELAY_MAX);
             while batch_delay.poll_delay(waiting.len(), shared.now()) {
@@ -62,12 +64,14 @@ pub(super) async fn run_rounds(shared: Arc<Shared>, mut queue: PendingReads, sou
                 queue.drain_into(&mut waiting);
             }
         }
+
         let reads = waiting.len();
         let result = match &source {
             IndexSource::Quorum => quorum_read_index(&shared, &mut probe).await,
             IndexSource::MemberQueue(queue) => queue.read_index(shared.now() + ROUND_TIMEOUT).await,
         };
         waiting = answer(&shared, waiting, result);
+
         let (answered, queued) = (reads - waiting.len(), queue.receiver.len());
         batch_delay.batch_done(answered, waiting.len() + queued, shared.now());
         if !waiting.is_empty() {
@@ -103,6 +107,7 @@ async fn quorum_read_index(
                 answer = call => answer,
                 () = shared.deposed(leader, known.term) => Err(NetError::Timeout),
             };
+
             match answer.map(|answer| wire::decode_message(&answer)) {
                 Ok(Ok(ReadIndexResponse::Index(index))) => Ok(index),
                 Ok(Ok(ReadIndexResponse::Refused(_)) | Err(_)) | Err(_) => {

@@ -27,6 +27,7 @@ pub(crate) async fn confirmed_read_index(shared: &Shared, limit: Duration) -> Op
     let mut answers: FuturesUnordered<_> = others
         .map(|peer| current_vote(shared, peer, limit))
         .collect();
+
     let mut votes = Vec::new();
     loop {
         // A single voter needs no other votes.

@@ -73,6 +73,7 @@ where
         unanswered_bytes: 0,
         deferred_commit: DeferredCommit::default(),
     };
+
     let answers = stream::unfold(Some(pipeline), |pipeline| async move {
         let mut pipeline = pipeline?;
         let answer = pipeline.next().await?;
@@ -120,6 +121,7 @@ impl<S> AppendPipeline<'_, S> {
                 *self.kept_stream = self.stream.take();
                 return None;
             }
+
             let event = self.event::<C>().await;
             let now = self.factory.runtime.clock.now();
             let frame = match event {
@@ -142,6 +144,7 @@ impl<S> AppendPipeline<'_, S> {
                     None
                 }
             };
+
             if let Some(frame) = frame
                 && let Err(error) = self.send(frame).await
             {
@@ -163,12 +166,14 @@ impl<S> AppendPipeline<'_, S> {
                 None => std::future::pending().await,
             }
         };
+
         let request = async {
             match &mut self.input {
                 Some(input) if has_room => input.next().await,
                 _ => std::future::pending().await,
             }
         };
+
         let (clock, commit_needed) = (&self.factory.runtime.clock, &self.commit_needed);
         let commit_deadline = self.deferred_commit.deadline().filter(|_| has_room);
         let commit_due = commit_deadline.map(|until| async move {
@@ -179,6 +184,7 @@ impl<S> AppendPipeline<'_, S> {
                 () = clock.sleep(left) => {}
             }
         });
+
         tokio::select! {
             biased;
             answer = answer => Event::Answered(answer),
@@ -199,11 +205,13 @@ impl<S> AppendPipeline<'_, S> {
                 closed.insert(opened.unwrap_or(Err(NetError::Timeout))?)
             }
         };
+
         // The queue never holds more frames than there are unanswered requests, so it is full only
         // if the peer is gone.
         if stream.tx.try_send(frame).is_err() {
             return Err(NetError::Lost("stream is closed".to_owned()));
         }
+
         self.unanswered
             .push_back((size, self.factory.runtime.clock.now()));
         self.unanswered_bytes += size;
@@ -229,6 +237,7 @@ impl<S> AppendPipeline<'_, S> {
         let now = self.factory.runtime.clock.now();
         let oldest = self.unanswered.front().map_or(now, |(_, sent)| *sent);
         let age = now.saturating_sub(oldest);
+
         let timeout = self.factory.stall_timeout;
         let is_alive = self
             .factory

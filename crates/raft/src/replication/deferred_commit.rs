@@ -36,6 +36,7 @@ impl DeferredCommit {
             }
             return Some(request);
         }
+
         if self.request.is_none() {
             self.batch_delay.batch_done(1, 0, now);
         }
@@ -43,6 +44,7 @@ impl DeferredCommit {
             self.request = Some(request);
             return None;
         }
+
         self.request = None;
         Some(request)
     }
@@ -116,6 +118,7 @@ mod tests {
                 };
                 assert_eq!(deferred.flush(end), Some(COMMIT));
             }
+
             assert_eq!(
                 deferred.push(ENTRIES, true, now + 2 * DELAY_MAX),
                 Some(ENTRIES)

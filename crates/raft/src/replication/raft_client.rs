@@ -188,11 +188,13 @@ impl RaftClient {
         let call = self.heartbeat_call(request);
         let unanswered = self.unanswered_heartbeats.get_mut();
         unanswered.push(call);
+
         // openraft takes a conflict for one at this request's entry, and panics if there is none.
         let is_late_conflict = |answer: &AppendResponse| match answer {
             AppendResponse::Conflict(at) => LogId::from_wire(*at).ok() != request.prev_log_id,
             AppendResponse::Matched(_) | AppendResponse::HigherVote(_) => false,
         };
+
         let mut answer = Err(NetError::Timeout);
         while answer.is_err()
             && let Some(next) = unanswered.next().await
@@ -201,8 +203,10 @@ impl RaftClient {
                 answer = next;
             }
         }
+
         // Removes the other calls that have ended. They must not delay later answers.
         while let Some(Some(_)) = unanswered.next().now_or_never() {}
+
         let answer = answer.map_err(|error| self.factory.rpc_error::<C>(&error))?;
         answer
             .into_openraft::<C>()
@@ -387,13 +391,16 @@ mod tests {
             entries: Vec::new(),
             leader_commit: None,
         };
+
         // openraft drops the future after the interval, and sends the next heartbeat.
         let first = client.heartbeat(&request).now_or_never();
         assert!(first.is_none(), "nothing was answered");
+
         let matched = wire::encode_message(&AppendResponse::Matched(None));
         answer.send(matched).expect("the call goes on");
         let second = client.heartbeat(&request).now_or_never();
         assert!(matches!(second, Some(Ok(Ok(None)))), "{second:?}");
+
         let confirmed = client.factory.heartbeat_answers.within(
             Duration::from_secs(60),
             7,

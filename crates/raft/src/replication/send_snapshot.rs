@@ -62,6 +62,7 @@ async fn send_frames(
     let opening = client.factory.network.stream(client.to, method::SNAPSHOT);
     let opened = timeout(clock, idle_timeout, opening).await;
     let mut stream = opened.unwrap_or(Err(NetError::Timeout))?;
+
     let mut dump = Dump::new(view, head);
     let mut throttle = client.factory.catch_up.snapshot_throttle();
     let mut unanswered = 0;
@@ -71,26 +72,31 @@ async fn send_frames(
         })
         .await;
         dump = rest;
+
         let frame =
             frame.map_err(|fatal| NetError::Lost(format!("cannot read snapshot: {fatal}")))?;
         let is_last = frame.is_none();
         let frame = frame.unwrap_or_default();
+
         while unanswered >= UNANSWERED_FRAMES_MAX {
             receive(client, &mut stream, idle_timeout).await?;
             unanswered -= 1;
         }
         throttle.wait().await;
         throttle.sent(frame.len());
+
         let sent = timeout(clock, idle_timeout, stream.tx.send(frame)).await;
         match sent {
             Some(Ok(())) => unanswered += 1,
             Some(Err(_)) => return Err(close_reason(&mut stream).await),
             None => return Err(NetError::Timeout),
         }
+
         if is_last {
             break;
         }
     }
+
     loop {
         match receive(client, &mut stream, idle_timeout).await? {
             wire::SnapshotResponse::Received => {}

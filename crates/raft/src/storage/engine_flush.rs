@@ -128,9 +128,11 @@ impl EntryApplier {
                 break;
             }
         }
+
         if self.flush_applied().await.is_err() {
             return;
         }
+
         let _member_stops = self.compact(queue).await;
     }
 
@@ -172,6 +174,7 @@ impl EntryApplier {
         loop {
             // A long pause must delay neither flushes nor the shutdown.
             self.pause_compaction(flush_at.min(*next_slice_at)).await;
+
             let began = clock.now();
             if *next_slice_at <= began || *self.is_compaction_awaited.borrow() {
                 let Some(mut slice) = self.scan_next_slice().await? else {
@@ -186,6 +189,7 @@ impl EntryApplier {
                     return Ok(true);
                 }
             }
+
             let is_full = share_of_flush >= 1.0 || self.store.lock().pending_bytes() >= FLUSH_BYTES;
             if is_full || flush_at <= clock.now() || !queue.is_empty() {
                 return Ok(false);
@@ -231,6 +235,7 @@ impl EntryApplier {
             (frozen, DurableState::of(&store))
         };
         let durable = durable.map_err(|error| self.invalid_membership(error))?;
+
         let Some(frozen) = frozen else {
             return Ok(());
         };
@@ -240,6 +245,7 @@ impl EntryApplier {
             self.engine_flushed.notify_waiters();
             return Err(io::Error::other(error));
         }
+
         self.write(frozen, durable.last.as_ref()).await?;
         self.durable.send_replace(durable);
         self.engine_flushed.notify_waiters();
@@ -274,6 +280,7 @@ impl EntryApplier {
             drop(replaced);
             Ok::<(), Fatal>(())
         });
+
         replaced.await.map_err(|fatal| self.engine_failed(&fatal))?;
         let durable = DurableState::of(&self.store.lock());
         let durable = durable.map_err(|error| self.invalid_membership(error))?;
@@ -282,6 +289,7 @@ impl EntryApplier {
             self.history.record_applied(position(&last), None);
         }
         self.durable.send_replace(durable);
+
         self.engine_flushed.notify_waiters();
         self.update_addresses();
         self.check_removed();

@@ -158,6 +158,7 @@ impl EntryApplier {
             wal: parts.wal,
             runtime: parts.runtime,
         });
+
         applier.update_addresses();
         applier.check_removed();
         Ok((applier, queue))
@@ -261,6 +262,7 @@ impl EntryApplier {
                 Some(reason) => return Err(io::Error::other(reason)),
                 None => {}
             }
+
             {
                 let store = self.store.lock();
                 if store.pending_bytes() + store.frozen_bytes() < UNFLUSHED_BYTES_MAX {
@@ -285,9 +287,11 @@ impl EntryApplier {
             Some(membership) if is_first_entry => (None, vec![bootstrap(membership)]),
             _ => (None, Vec::new()),
         };
+
         let members_change = commands
             .iter()
             .any(|command| matches!(command.request, Request::Member(_)));
+
         let removes_this_member = |command: &Command| {
             matches!(
                 command.request,
@@ -297,6 +301,7 @@ impl EntryApplier {
         let removed = commands.iter().any(removes_this_member);
         let count = commands.len();
         self.record_in_history(entry, batch_id)?;
+
         let outcomes = self
             .execute(StoreEntry {
                 position: position(&entry.log_id),
@@ -304,6 +309,7 @@ impl EntryApplier {
                 commands,
             })
             .map_err(|fatal| self.engine_failed(&fatal))?;
+
         self.observe(entry);
         self.applied.notify_one();
         if members_change || entry.payload.membership.is_some() {
@@ -313,6 +319,7 @@ impl EntryApplier {
         if removed {
             self.removed.notify_one();
         }
+
         if let Some(batch_id) = batch_id {
             self.pending.deliver(batch_id, outcomes);
         }
@@ -320,9 +327,11 @@ impl EntryApplier {
             self.single_member
                 .membership_applied(entry.log_id.index, membership);
         }
+
         let term = entry.log_id.leader_id.term;
         self.applied_term
             .send_if_modified(|applied| std::mem::replace(applied, term) != term);
+
         let bytes = entry.payload.commands.0.len();
         if self.meter.lock().applied(entry.log_id.index, count, bytes) {
             self.log_full.notify_one();

@@ -54,6 +54,7 @@ impl LogContents {
                 .transpose()?,
             entries: Vec::new(),
         };
+
         let end = recovered.last.map_or(0, |last| last + 1);
         let mut next = recovered.first.unwrap_or(end);
         while next < end {
@@ -97,6 +98,7 @@ pub(crate) fn read_order(wal: &Wal, applied: Option<Position>) -> Result<LogOrde
     {
         appended = Some(logged(index, data)?.position);
     }
+
     let vote = wal.vote().map(|vote| wire::decode(&vote));
     let commit = wal.commit().filter(|commit| !commit.is_empty());
     Ok(LogOrder {

@@ -92,6 +92,7 @@ impl LogStorage {
         if from >= to {
             return Ok(Vec::new());
         }
+
         let records = if self.wal.is_cached(from) {
             self.wal.read(from, to, bytes_max)
         } else {
@@ -101,6 +102,7 @@ impl LogStorage {
             })
             .await
         };
+
         let records = records.map_err(io_error)?;
         match records.first() {
             // Entry `from` is purged. The log returns the first remaining entry instead, but a gap
@@ -308,6 +310,7 @@ impl<C: TypeConfig> RaftLogStorage<C> for LogStorage {
             let index = entry.log_id.index;
             records.push(Record::Entry { index, data });
         }
+
         self.catch_up.record_append(bytes);
         let done = |result: Result<_, _>| callback.io_completed(result.map_err(io_error));
         if self.writes_inline(bytes) {
@@ -361,6 +364,7 @@ mod tests {
             ..Default::default()
         };
         let (wal, _) = Wal::open(&runtime, dir, options).unwrap();
+
         let entry = |index| Entry {
             log_id: LogId::new(CommittedLeaderId::new(1), index),
             payload: Payload::blank(),
@@ -370,6 +374,7 @@ mod tests {
             data: encode_entry(&entry(index)),
         });
         wal.write(records.collect()).await.unwrap();
+
         let single_member = Arc::new(SingleMember::new(1));
         LogStorage::new(
             runtime,
@@ -389,11 +394,13 @@ mod tests {
             clock: clock.clone(),
             ..Runtime::system()
         };
+
         let dir = tempfile::tempdir().unwrap();
         let catch_up = Arc::new(CatchUpLimiter::new(clock.clone(), 1000, 256 << 20));
         let mut log = log_of_ten(runtime, dir.path(), cache_bytes, catch_up.clone()).await;
         clock.sleep(Duration::from_secs(1)).await;
         catch_up.record_append(1000);
+
         let began = clock.now();
         for from in [0, 5] {
             let read =

@@ -78,6 +78,7 @@ impl<C: TypeConfig> RaftStateMachine<C> for StateMachineHandle {
             }
         }
         self.applier.pending.skip_entries();
+
         let reader = &self.applier.reader;
         if let Some(applied) = reader.applied() {
             self.applier
@@ -85,6 +86,7 @@ impl<C: TypeConfig> RaftStateMachine<C> for StateMachineHandle {
                 .other_members_until(applied.index);
             self.applier.observer.installed(applied, reader.revision());
         }
+
         let applied = reader.applied().map(log_id);
         if applied != meta.last_log_id {
             let what = format!(

@@ -36,6 +36,7 @@ pub(super) fn dial<'a>(
             let endpoint = configure(Endpoint::from_static("http://peer"));
             endpoint.connect_with_connector(service_fn(open)).await
         };
+
         let connected = connect.await;
         connected.map_err(|error| NetError::Unreachable(format!("{url}: {}", root_cause(&error))))
     })

@@ -60,6 +60,7 @@ pub async fn discover(
         answer.unwrap_or_else(|_| Err(NetError::Unreachable(format!("{url} does not answer"))))
     });
     let mut pending = FuturesUnordered::from_iter(asked);
+
     let mut error = NetError::Unreachable("no peer URL is given".to_owned());
     let mut answers = Vec::new();
     let mut deadline = Instant::now() + timeout + FURTHER_ANSWERS_TIMEOUT;
@@ -102,6 +103,7 @@ async fn discover_at(
     let answer = answer.map_err(|status| from_status(&status))?.into_inner();
     let initialized = answer.members.iter().filter(|member| member.met);
     let initialized = initialized.map(|member| member.id).collect();
+
     let member = |member: PeerMember| Member {
         id: member.id,
         name: member.name,
@@ -132,8 +134,10 @@ mod tests {
             }],
             initialized: initialized.iter().copied().collect(),
         };
+
         let found = combine(vec![answer(1, &[]), answer(1, &[1]), answer(1, &[])], &own);
         assert!(found.unwrap().check_new(1).is_err());
+
         // The last answer is from a member that has not applied the replacement of member 1.
         let found = combine(vec![answer(2, &[]), answer(1, &[1])], &own).unwrap();
         assert_eq!(found.members[0].id, 2);

@@ -87,6 +87,7 @@ fn log_as_etcd(id: u64, answer: &Result<Bytes, NetError>, logged: &mut BTreeSet<
     if answer.is_err() && !is_mismatch {
         return;
     }
+
     let remote_peer_id = format!("{id:x}");
     let is_first = logged.insert((id, is_mismatch));
     if is_first && is_mismatch {

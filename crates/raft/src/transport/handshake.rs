@@ -38,6 +38,7 @@ impl HandshakeService {
                 hello.from, hello.protocol_version, own.member_id
             ));
         }
+
         if hello.cluster_id != own.cluster_id {
             return Err(format!(
                 "{CLUSTER_MISMATCH}: {:x} is in cluster {:x}, {:x} in cluster {:x}; check \
@@ -45,6 +46,7 @@ impl HandshakeService {
                 hello.from, hello.cluster_id, own.member_id, own.cluster_id
             ));
         }
+
         // This comes first, because all ids that a removed member knows may have been replaced.
         if self.node.reader().is_removed(hello.from) {
             return Err(method::removed_refusal(hello.from));
@@ -118,6 +120,7 @@ impl Door for HandshakeService {
                 "refused peer"
             );
         };
+
         self.check(&hello)
             .map_err(Status::failed_precondition)
             .inspect_err(log_refusal)?;
@@ -127,9 +130,11 @@ impl Door for HandshakeService {
         if let Some(text) = outdated {
             return Err(Status::failed_precondition(text)).inspect_err(log_refusal);
         }
+
         let level = hello.protocol_version - PROTOCOL_VERSION;
         let adopted = self.node.adopt_level(level).await;
         adopted.map_err(|error| Status::unavailable(error.to_string()))?;
+
         let random = &self.shared.runtime.random;
         let session = format!("{:016x}{:016x}", random.next_u64(), random.next_u64());
         if !self.sessions.open(hello.from, session.clone()) {
@@ -138,6 +143,7 @@ impl Door for HandshakeService {
             log_refusal(&status);
             return Err(status);
         }
+
         self.shared.handshakes.count(hello.from);
         Ok(Response::new(HelloResponse {
             incarnation: self.shared.identity.incarnation,
@@ -152,10 +158,12 @@ impl Door for HandshakeService {
         if let Some(text) = level::refusal(&request, self.node.level()) {
             return Err(Status::failed_precondition(text));
         }
+
         let members = self.node.reader().members();
         if members.present.is_empty() {
             return Err(Status::unavailable("the cluster is not bootstrapped yet"));
         }
+
         let member = |member: &Member| PeerMember {
             id: member.id,
             name: member.name.clone(),
@@ -164,6 +172,7 @@ impl Door for HandshakeService {
             is_learner: member.is_learner,
             met: self.shared.incarnations.is_known(member.id),
         };
+
         Ok(Response::new(DiscoverResponse {
             cluster_id: self.shared.identity.cluster_id,
             members: members.present.values().map(member).collect(),

@@ -52,6 +52,7 @@ impl Incarnations {
                 }
             })?,
         };
+
         Ok(Self {
             disk,
             file,

@@ -167,6 +167,7 @@ impl PeerConnection {
         let Inner { shared, to, .. } = self.inner.as_ref();
         let began = shared.runtime.clock.now();
         shared.observer.peer_sent(*to, body.len());
+
         let answer = self.request(method, body, limit).await;
         match &answer {
             Ok(body) => {
@@ -196,6 +197,7 @@ impl PeerConnection {
                 method,
                 body: body.clone(),
             });
+
             match timeout(clock.as_ref(), left(), call).await {
                 Some(Ok(answer)) => {
                     connection.silent_calls.store(0, Ordering::Relaxed);
@@ -231,6 +233,7 @@ impl PeerConnection {
             request
                 .metadata_mut()
                 .insert(METHOD_KEY, MetadataValue::from(method));
+
             match connection.client.clone().stream(request).await {
                 Ok(answers) => {
                     let (to_caller, rx) = mpsc::channel(STREAM_FRAMES_MAX);
@@ -272,6 +275,7 @@ impl PeerConnection {
                     self.connect();
                 }
             }
+
             if state.changed().await.is_err() {
                 return Err(NetError::Unreachable("transport is closed".to_owned()));
             }
@@ -290,8 +294,10 @@ impl PeerConnection {
         if !is_idle {
             return;
         }
+
         let inner = self.inner.clone();
         let attempt = Box::pin(async move { inner.attempt().await });
+
         // The lock is held until the task handle is stored. This attempt may fail and the next one
         // start before `spawn` returns. Storing the old handle then would replace and so abort the
         // new attempt, and all callers would wait forever.
@@ -377,10 +383,12 @@ impl Inner {
                 Err(error) => last = error,
             }
         }
+
         let failures = self.failures.fetch_add(1, Ordering::Relaxed);
         let pause = PAUSE_MIN
             .saturating_mul(1 << failures.min(5))
             .min(PAUSE_MAX);
+
         if failures == 0 {
             tracing::warn!(
                 peer = format_args!("{:x}", self.to),
@@ -388,6 +396,7 @@ impl Inner {
                 "cannot connect to peer"
             );
         }
+
         self.state.send_replace(State::Idle {
             retry_at: self.shared.runtime.clock.now() + pause,
             handshakes,
@@ -404,6 +413,7 @@ impl Inner {
                 .keep_alive_timeout(KEEPALIVE)
                 .keep_alive_while_idle(true)
         };
+
         let channel = dial(url, &self.shared.tls, SOCKET_MAX, configure).await?;
         let own = self.shared.identity;
         let hello = HelloRequest {
@@ -413,6 +423,7 @@ impl Inner {
             to: self.to,
             incarnation: own.incarnation,
         };
+
         let hello = super::level::announcing(hello);
         let answer = DoorClient::new(channel.clone()).hello(hello).await;
         let answer = answer.map_err(|status| match status.code() {
@@ -422,6 +433,7 @@ impl Inner {
             }
             _ => from_status(&status),
         });
+
         let answer = match answer {
             Err(NetError::Refused(text)) if self.shared.ignores_refusal(self.to, &text) => {
                 return Err(NetError::Refused(format!(
@@ -430,6 +442,7 @@ impl Inner {
             }
             answer => answer?.into_inner(),
         };
+
         let session = MetadataValue::try_from(answer.session)
             .map_err(|_| NetError::Refused("peer returned an invalid session id".to_owned()))?;
         let client = PeerClient::new(channel)
@@ -519,6 +532,7 @@ async fn forward(
                 .peer_received(peer.to, frame.body.len()),
             Err(_) => peer.shared.observer.peer_failed(peer.to),
         }
+
         let answer = answer
             .map(|frame| frame.body)
             .map_err(|status| from_status(&status));

@@ -191,6 +191,7 @@ impl Rejoin for RejoinService {
         {
             return Err(Status::failed_precondition(text));
         }
+
         let PeerCertificate(names) = request.extensions().get().cloned().unwrap_or_default();
         let question = wire::decode_message(&request.get_ref().body);
         let body = match question.map_err(|error| Status::invalid_argument(error.to_string()))? {

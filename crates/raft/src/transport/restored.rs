@@ -62,12 +62,14 @@ impl TransportShared {
         if peers.is_empty() || !self.has_committed(node) {
             return;
         }
+
         let mut others = Vec::new();
         for peer in peers {
             for url in self.addresses.urls(*peer) {
                 others.extend(rejoin::ask_side(&url, &self.tls).await);
             }
         }
+
         let own = node.side();
         if self
             .expected

@@ -46,6 +46,7 @@ impl ReusedStreams {
         if !may_repeat || self.are_refused.load(Relaxed) {
             return None;
         }
+
         let idle = self.idle.lock().pop();
         let is_new = idle.is_none();
         let (requests, mut answers) = match idle {
@@ -67,10 +68,12 @@ impl ReusedStreams {
                 )
             }
         };
+
         let Some(answer) = answers.message().await.ok()? else {
             self.are_refused.fetch_or(is_new, Relaxed);
             return None;
         };
+
         let mut idle = self.idle.lock();
         if idle.len() < IDLE_MAX {
             idle.push((requests, answers));

@@ -66,6 +66,7 @@ impl Transport {
             sessions: sessions.clone(),
             node: node.clone(),
         };
+
         let peers = PeerServer::new(PeerRpcService {
             node: node.clone(),
             service: node.service(),
@@ -77,6 +78,7 @@ impl Transport {
             peers,
             move |request: Request<()>| authenticate(&sessions, request),
         );
+
         let rejoin = RejoinService::Running(self.shared.clone(), node.clone());
         let stopped = async move {
             let reason = node.stopped().await;
@@ -180,6 +182,7 @@ impl Peer for PeerRpcService {
         if method == method::CALLS {
             return Ok(Response::new(self.answer_all(from, request.into_inner())));
         }
+
         let (tx, answers) = mpsc::channel::<Bytes>(STREAM_FRAMES_MAX);
         let (frames, rx) = mpsc::channel(STREAM_FRAMES_MAX);
         // Both tasks end with the stream: the first when the caller drops it, the second when the
@@ -191,6 +194,7 @@ impl Peer for PeerRpcService {
         };
         tokio::spawn(frames.forward(request.into_inner()));
         tokio::spawn(self.service.stream(from, method, Duplex { tx, rx }));
+
         let observer = self.observer.clone();
         let answers = ReceiverStream::new(answers).map(move |body: Bytes| {
             observer.peer_sent(from, body.len());

@@ -45,6 +45,7 @@ pub(crate) fn decode_entry(index: u64, mut bytes: Bytes) -> Result<Entry, Decode
         FORMAT => {}
         other => return Err(DecodeError::Format(other)),
     }
+
     let term = take(&mut bytes, 8)?.get_u64_le();
     let membership = take_sized(&mut bytes)?;
     let membership = match membership.is_empty() {

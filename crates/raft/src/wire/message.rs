@@ -171,6 +171,7 @@ pub(crate) fn append_request<C: TypeConfig>(request: &AppendEntriesRequest<C>) -
         commit: request.leader_commit.as_ref().map(WireType::to_wire),
         entries: request.entries.len() as u32,
     });
+
     let entries: Vec<(u64, Bytes)> = request
         .entries
         .iter()
@@ -180,6 +181,7 @@ pub(crate) fn append_request<C: TypeConfig>(request: &AppendEntriesRequest<C>) -
     let mut out = BytesMut::with_capacity(4 + head.len() + bytes);
     out.put_u32_le(head.len() as u32);
     out.put_slice(&head);
+
     for (index, entry) in entries {
         out.put_u64_le(index);
         out.put_u32_le(entry.len() as u32);
@@ -195,6 +197,7 @@ pub(crate) fn decode_append_request<C: TypeConfig>(
     let head: AppendHead = decode_message(&take_sized(&mut bytes)?)?;
     let prev_log_id = head.prev.map(LogId::from_wire).transpose()?;
     let mut last = prev_log_id;
+
     let mut entries = Vec::new();
     for _ in 0..head.entries {
         let index = take(&mut bytes, 8)?.get_u64_le();
@@ -206,13 +209,16 @@ pub(crate) fn decode_append_request<C: TypeConfig>(
         last = Some(entry.log_id);
         entries.push(entry);
     }
+
     if !bytes.is_empty() {
         return Err(DecodeError::Invalid("has bytes after the last entry"));
     }
+
     let vote = Vote::from_wire(head.vote)?;
     if !vote.committed {
         return Err(DecodeError::Invalid("is not from a leader"));
     }
+
     Ok(AppendEntriesRequest {
         vote,
         prev_log_id,

@@ -67,6 +67,7 @@ impl Cluster {
                 members: cluster.initial_members.clone(),
                 revision_bump: 0,
             };
+
             let opened = runtime.disk.open(file, OpenMode::Read).unwrap();
             let reader = bbolt::Reader::open(opened, bbolt::DigestCheck::Required).unwrap();
             restore::restore(&runtime, restore, reader).await.unwrap();
@@ -87,6 +88,7 @@ impl Cluster {
                 ..Member::default()
             })
             .collect();
+
         let ids: Vec<u64> = initial_members.iter().map(|member| member.id).collect();
         Self {
             network: TestNetwork::default(),
@@ -111,12 +113,14 @@ impl Cluster {
         config.engine = Engine::Redb;
         config.heartbeat = Duration::from_millis(50);
         config.election = Duration::from_millis(1000);
+
         config.request_timeout = Duration::from_secs(2);
         config.wal.segment_bytes = 1 << 20;
         if self.initial_members.iter().any(|member| member.id == id) {
             config.initial = Some(self.initial_members.clone());
         }
         (self.tune)(&mut config);
+
         let node = start_with_retry(runtime, self.network.of_member(id), config).await;
         self.network.connect(id, node.service());
         self.nodes.insert(id, node);
@@ -142,6 +146,7 @@ impl Cluster {
                     *votes.entry(leader).or_default() += 1;
                 }
             }
+
             leader = votes.iter().find_map(|(id, votes)| {
                 let leads = |node: &Node| node.leadership().borrow().led_term().is_some();
                 let confirmed =

@@ -48,9 +48,11 @@ async fn forwarded_write_whose_answer_is_lost_is_done_once() {
         cluster.network.lose_answer(follower, leader);
         let key = format!("key {round}");
         let written = cluster.node(follower).propose(put(&key, "1")).await;
+
         // A batch that was sent a second time would be in the log before this write.
         let after = cluster.node(leader).propose(put("after", "1")).await;
         cluster.wait_equal().await;
+
         let times = writes(cluster.node(follower), &key);
         assert!(times <= 1, "the write was done {times} times");
         if written.is_ok() {

@@ -42,6 +42,7 @@ async fn returning_member_deposes_nobody() {
     let away = cluster.follower().await;
     let term = cluster.node(leader).status().term;
     cluster.network.isolate(away, true);
+
     // An election begins after two seconds at the latest. Without pre-vote the member would return
     // with a higher term.
     tokio::time::sleep(Duration::from_millis(2500)).await;
@@ -51,6 +52,7 @@ async fn returning_member_deposes_nobody() {
         get(cluster.node(away), "a").is_some()
     })
     .await;
+
     let status = cluster.node(leader).status();
     assert_eq!((status.leader, status.term), (Some(leader), term));
     cluster.shutdown().await;
@@ -62,13 +64,16 @@ async fn member_without_contact_to_the_leader_starts_no_term() {
     let leader = cluster.leader().await;
     let cut_off = cluster.follower().await;
     cluster.network.cut_link(leader, cut_off);
+
     // Enough for two elections, before which the member asks the others for pre-votes.
     tokio::time::sleep(Duration::from_millis(4000)).await;
+
     let term = |id: u64| cluster.node(id).status().term;
     let others = || {
         let ids = cluster.ids.iter().filter(|id| **id != cut_off);
         ids.map(|id| term(*id)).max().unwrap_or_default()
     };
+
     // If the others elect a new leader meanwhile, the member follows their term. It must not start
     // a term alone.
     until("its term not to exceed that of the others", || {
@@ -110,11 +115,13 @@ async fn stopped_member_is_contacted_rarely_and_catches_up() {
     let dead = cluster.follower().await;
     put_with_retry(cluster.node(leader), "before", "1").await;
     cluster.stop(dead).await;
+
     let (begin, before) = (Instant::now(), cluster.network.streams(dead));
     for n in 0..20 {
         put_with_retry(cluster.node(leader), &format!("k{n}"), "1").await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+
     let tried = cluster.network.streams(dead) - before;
     // A slow machine has time for more attempts.
     let allowed = begin.elapsed().as_millis() / 100;
@@ -122,6 +129,7 @@ async fn stopped_member_is_contacted_rarely_and_catches_up() {
         tried as u128 <= allowed,
         "{tried} attempts, {allowed} allowed"
     );
+
     cluster.start(dead).await;
     cluster.wait_equal().await;
     cluster.shutdown().await;
@@ -154,10 +162,12 @@ async fn write_to_a_leader_of_0_4_0_that_hangs_stays_in_doubt() {
     for method in METHODS_OF_0_5_0 {
         cluster.network.remove_method(method);
     }
+
     let leader = cluster.leader().await;
     let survivor = cluster.follower().await;
     put_with_retry(cluster.node(survivor), "before", "1").await;
     cluster.network.freeze(leader, true);
+
     let node = cluster.node(survivor).clone();
     let stuck = spawn(async move { node.propose(put("stuck", "1")).await });
     let elected = || {
@@ -165,10 +175,12 @@ async fn write_to_a_leader_of_0_4_0_that_hangs_stays_in_doubt() {
         known.leader.is_some_and(|id| id != leader)
     };
     until("another leader", elected).await;
+
     // The first write is still in flight and its outcome unknown. Later ones go to the new leader
     // at once.
     put_with_retry(cluster.node(survivor), "after", "1").await;
     assert!(!stuck.is_finished());
+
     stuck.abort();
     cluster.network.freeze(leader, false);
     cluster.wait_equal().await;
@@ -185,11 +197,13 @@ async fn proposal_without_any_leader_exceeds_its_deadline() {
         .copied()
         .filter(|id| *id != follower)
         .collect();
+
     cluster.stop(follower).await;
     for other in others {
         cluster.stop(other).await;
     }
     cluster.start(follower).await;
+
     let error = cluster.node(follower).propose(put("a", "1")).await;
     assert_eq!(error.unwrap_err(), ProposeError::Deadline);
     cluster.shutdown().await;

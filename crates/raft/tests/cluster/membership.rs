@@ -60,12 +60,14 @@ async fn first_member_reads_with_a_quorum_after_a_restart() {
     move_leader_to_new_voter(cluster.node(first), second.id).await;
     cluster.stop(first).await;
     cluster.start(first).await;
+
     let leader = cluster.leader().await;
     if leader != first {
         cluster.node(leader).move_leader(first).await.unwrap();
     }
     put_with_retry(cluster.node(first), "a", "1").await;
     cluster.network.isolate(first, true);
+
     let read = cluster.node(first).ensure_linearizable().await;
     assert_eq!(read.unwrap_err(), LinearizableReadError::Timeout);
     cluster.network.isolate(first, false);
@@ -164,12 +166,14 @@ async fn healthy_member_is_not_removed_just_after_another_has_died() {
         let published = cluster.node(leader).propose(publish(id, &format!("m{id}")));
         published.await.unwrap();
     }
+
     let healthy = *cluster
         .ids
         .iter()
         .find(|id| ![leader, dead].contains(id))
         .unwrap();
     cluster.stop(dead).await;
+
     let removed = cluster.node(leader).remove_member(healthy).await;
     assert_eq!(removed.unwrap_err(), MemberError::Unhealthy);
     cluster.shutdown().await;

@@ -230,6 +230,7 @@ impl Network for MemberNetwork {
                 tokio::time::sleep(timeout).await;
                 return Err(NetError::Timeout);
             }
+
             let delay = {
                 let mut state = self.network.state.lock();
                 if state.unknown_methods.contains(&method) {
@@ -238,6 +239,7 @@ impl Network for MemberNetwork {
                 if state.requests_to_truncate.remove(&(self.from, method)) {
                     body.truncate(body.len() - 1);
                 }
+
                 let link = (self.from, to);
                 *state.calls.entry(link).or_default() += 1;
                 state
@@ -250,6 +252,7 @@ impl Network for MemberNetwork {
                 }
                 state.delay.get(&link).cloned()
             };
+
             let answer = tokio::time::timeout(timeout, service.call(self.from, method, body)).await;
             if let Some(delay) = delay {
                 delay
@@ -258,6 +261,7 @@ impl Network for MemberNetwork {
                     .expect("the semaphore is never closed")
                     .forget();
             }
+
             // A cut link also loses the answers to earlier calls.
             match answer {
                 Ok(answer) if !self.network.is_cut(to, self.from) => answer,
@@ -283,6 +287,7 @@ impl Network for MemberNetwork {
                 }
                 _ => StreamFaults::default(),
             };
+
             let (ours, theirs) = {
                 let (tx, from_us) = mpsc::channel(STREAM_FRAMES_MAX);
                 let (to_them, rx_them) = mpsc::channel(STREAM_FRAMES_MAX);
@@ -290,11 +295,13 @@ impl Network for MemberNetwork {
                 let (to_us, rx) = mpsc::channel(STREAM_FRAMES_MAX);
                 let (network, there, back) = (&self.network, (self.from, to), (to, self.from));
                 spawn(carry(network.clone(), there, from_us, to_them, faults));
+
                 let answers = StreamFaults {
                     are_answers: true,
                     ..StreamFaults::default()
                 };
                 spawn(carry(network.clone(), back, from_them, to_us, answers));
+
                 let theirs = Duplex {
                     tx: tx_them,
                     rx: rx_them,
@@ -344,10 +351,12 @@ async fn carry(
                 .expect("the semaphore is never closed")
                 .forget();
         }
+
         if faults.damage == Some(number) {
             frame = damaged(&frame);
         }
         number += 1;
+
         let is_lost = match faults.are_answers {
             true => network.is_frozen(from, to),
             false => network.loses_request(from, to),

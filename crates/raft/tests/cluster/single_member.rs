@@ -67,6 +67,7 @@ async fn concurrent_writes_share_entries() {
     let cluster = Cluster::new(1, |_| {}).await;
     let node = cluster.node(cluster.ids[0]);
     node.propose(put("first", "v")).await.unwrap();
+
     let before = node.status().last_index;
     let writes = (0..1000).map(|n| {
         let node = node.clone();
@@ -77,12 +78,14 @@ async fn concurrent_writes_share_entries() {
                 .revision
         })
     });
+
     let mut revisions = Vec::new();
     for write in writes.collect::<Vec<_>>() {
         revisions.push(write.await.unwrap());
     }
     revisions.sort_unstable();
     assert_eq!(revisions, (3..1003).collect::<Vec<_>>());
+
     let entries = node.status().last_index - before;
     assert!(entries < 500, "{entries} entries for 1000 writes");
     cluster.shutdown().await;
@@ -149,6 +152,7 @@ async fn start_slow_compaction() -> Cluster {
     for _ in 0..10 {
         node.propose(put("k", "v")).await.unwrap();
     }
+
     let compact = pb::CompactionRequest {
         revision: 10,
         physical: false,

@@ -37,6 +37,7 @@ async fn follower_far_behind(tune: Tune) {
         get(cluster.node(away), "k999").is_some()
     })
     .await;
+
     // The follower continues from the snapshot with the log, also after a restart.
     put_with_retry(cluster.node(away), "after", "1").await;
     cluster.wait_equal().await;
@@ -85,6 +86,7 @@ async fn new_member_receives_purged_entries_in_a_snapshot() {
     let first = cluster.ids[0];
     put_many(cluster.node(first), 1000, "v").await;
     until("a purged log", || cluster.node(first).status().purged > 0).await;
+
     let urls = vec![crate::cluster::url(1)];
     let (member, _) = cluster.node(first).add_member(urls).await.unwrap();
     cluster.start(member.id).await;
@@ -93,6 +95,7 @@ async fn new_member_receives_purged_entries_in_a_snapshot() {
     })
     .await;
     assert_eq!(cluster.node(member.id).reader().members().present.len(), 2);
+
     put_with_retry(cluster.node(member.id), "a", "1").await;
     cluster.wait_equal().await;
     cluster.shutdown().await;

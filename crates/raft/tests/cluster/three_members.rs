@@ -52,12 +52,14 @@ async fn whole_cluster_restarts_with_its_data() {
         let node = cluster.node(ids[n % 3]);
         put_with_retry(node, &format!("k{n}"), "v").await;
     }
+
     for id in &ids {
         cluster.stop(*id).await;
     }
     for id in &ids {
         cluster.start(*id).await;
     }
+
     let leader = cluster.leader().await;
     cluster.node(leader).ensure_linearizable().await.unwrap();
     for n in 0..100 {
@@ -66,6 +68,7 @@ async fn whole_cluster_restarts_with_its_data() {
             Some("v")
         );
     }
+
     cluster.wait_equal().await;
     cluster.shutdown().await;
 }
@@ -139,6 +142,7 @@ async fn leader_asks_one_follower_and_all_if_it_is_silent() {
         let leader = cluster.leader().await;
         let node = cluster.node(leader);
         node.propose(put("k", "v")).await.unwrap();
+
         let asked = || cluster.network.take_callees(leader, GET_VOTE);
         if members == 5 {
             node.ensure_linearizable().await.unwrap();
@@ -146,6 +150,7 @@ async fn leader_asks_one_follower_and_all_if_it_is_silent() {
             cluster.shutdown().await;
             continue;
         }
+
         // On a busy machine, a follower may answer too late and count as silent.
         let mut first = BTreeSet::new();
         wait_until_read(node, || {
@@ -153,13 +158,16 @@ async fn leader_asks_one_follower_and_all_if_it_is_silent() {
             first.len() == 1
         })
         .await;
+
         let first = *first.first().unwrap();
         cluster.network.isolate(first, true);
         node.ensure_linearizable().await.unwrap();
+
         let second = cluster.ids.iter().copied();
         let second = second.filter(|id| ![first, leader].contains(id)).collect();
         wait_until_read(node, || asked() == second).await;
         cluster.network.isolate(leader, true);
+
         let alone = tokio::time::timeout(Duration::from_secs(2), node.ensure_linearizable()).await;
         assert!(!matches!(alone, Ok(Ok(()))), "a read without a quorum");
         cluster.network.isolate(leader, false);
@@ -195,6 +203,7 @@ async fn leader_answers_custom_methods() {
     for node in cluster.nodes.values() {
         node.register_handler(CUSTOM_METHOD_MIN, Arc::new(Echo));
     }
+
     for (id, node) in &cluster.nodes {
         until("a leader", || node.status().leader.is_some()).await;
         let answer = node

@@ -37,6 +37,7 @@ async fn leadership_moves_under_load() {
             }
         })
     };
+
     cluster.node(leader).move_leader(target).await.unwrap();
     assert_eq!(cluster.leader().await, target);
     writer.await.unwrap();
@@ -78,6 +79,7 @@ async fn next_leader_has_what_the_transfer_hook_wrote() {
     let target = cluster.follower().await;
     let node = cluster.node(leader);
     let term = node.confirm_leader().await.unwrap();
+
     let writer = node.clone();
     node.before_transfer(move || {
         let node = writer.clone();
@@ -89,6 +91,7 @@ async fn next_leader_has_what_the_transfer_hook_wrote() {
         })
     });
     node.move_leader(target).await.unwrap();
+
     let next = cluster.node(target);
     next.ensure_linearizable().await.unwrap();
     assert_eq!(get(next, "checkpoint").as_deref(), Some("1"));

@@ -46,15 +46,18 @@ impl TestMember {
         let mut config = Config::new(dir, identity);
         config.engine = Engine::Memory;
         config.heartbeat = Duration::from_millis(50);
+
         // An election begins after 1.5 times this duration, so not when the machine pauses for a
         // second.
         config.election = Duration::from_millis(1000);
         config.wal.segment_bytes = 1 << 20;
         config.initial = cluster;
+
         let transport = Transport::new(runtime.clone(), &config).unwrap();
         let node = Node::start(runtime, transport.clone(), config)
             .await
             .unwrap();
+
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         let serve = transport.clone().serve(incoming, node.clone());
         let serving = spawn(async move { serve.await.unwrap() });
@@ -105,6 +108,7 @@ impl TestCluster {
                 ..Member::default()
             });
         }
+
         let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
         let cluster_id = id::cluster_id(&ids);
         let mut cluster = Self {
@@ -113,6 +117,7 @@ impl TestCluster {
             dirs: Vec::new(),
             running: Vec::new(),
         };
+
         for (member, listener) in members.iter().zip(listeners) {
             let dir = tempfile::tempdir().unwrap();
             let initial = Some(members.clone());

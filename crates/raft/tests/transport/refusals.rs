@@ -111,16 +111,19 @@ async fn older_version_is_refused_once_the_cluster_has_a_level() {
     // These requests are those of e09f6dc, which announces no level.
     let old = valid_handshake(&cluster);
     assert!(handshake(&cluster, old).await.is_ok());
+
     let node = &cluster.running[0].node;
     let began = Instant::now();
     while let Err(error) = node.require_level(LEVEL).await {
         assert!(began.elapsed() < WAIT_MAX, "{error}");
     }
+
     let text = refusal(&cluster, old).await;
     assert!(
         text.contains("the cluster was upgraded to level 1"),
         "{text}"
     );
+
     let mut door = DoorClient::new(channel(&cluster).await);
     let joining = door.discover(DiscoverRequest {}).await.unwrap_err();
     assert_eq!(joining.message(), text);
@@ -151,6 +154,7 @@ async fn hostile_frames_are_answered_and_harm_nothing() {
     let session = handshake(&cluster, valid_handshake(&cluster))
         .await
         .unwrap();
+
     let mut peer = PeerClient::new(channel(&cluster).await);
     let bodies = [
         Bytes::new(),
@@ -158,6 +162,7 @@ async fn hostile_frames_are_answered_and_harm_nothing() {
         Bytes::from(vec![0xff; 64]),
         Bytes::from(vec![0x01; 4096]),
     ];
+
     for method in 0..=20 {
         for body in &bodies {
             let mut request = Request::new(Frame {
@@ -170,6 +175,7 @@ async fn hostile_frames_are_answered_and_harm_nothing() {
             let _answer = peer.call(request).await;
         }
     }
+
     put_with_retry(&cluster.running[0].node, "still there").await;
     cluster.stop().await;
 }
@@ -232,6 +238,7 @@ async fn wiped_member_is_told_to_be_removed_and_stops() {
     .await;
     put_with_retry(&wiped.node, "last").await;
     wiped.stop().await;
+
     let dir = tempfile::tempdir().unwrap();
     let (listener, _) = listen().await;
     let initial = Some(cluster.members.clone());
@@ -242,6 +249,7 @@ async fn wiped_member_is_told_to_be_removed_and_stops() {
         panic!("the wiped member continues, or has stopped for another reason: {stopped:?}");
     };
     assert!(text.contains("etcdctl member remove"), "{text}");
+
     wiped.stop().await;
     put_with_retry(&cluster.running[0].node, "goes on").await;
     cluster.stop().await;
@@ -252,12 +260,14 @@ async fn removed_member_is_refused_when_it_comes_back() {
     let mut cluster = TestCluster::new(3).await;
     let removed = cluster.running.remove(2);
     let id = removed.identity.member_id;
+
     removed.stop().await;
     loop {
         if cluster.running[0].node.remove_member(id).await.is_ok() {
             break;
         }
     }
+
     let hello = HelloRequest {
         from: id,
         ..valid_handshake(&cluster)
@@ -267,6 +277,7 @@ async fn removed_member_is_refused_when_it_comes_back() {
             .await
             .contains("was removed from the cluster")
     );
+
     let (listener, _) = listen().await;
     let member = cluster.members[2].clone();
     let dir = cluster.dirs[2].path();
@@ -297,12 +308,14 @@ async fn call_to_a_restarted_peer_opens_a_new_session() {
     // The call is processed and refused.
     let unknown = || from.call(to, 99, Bytes::new(), WAIT_MAX);
     assert!(matches!(unknown().await, Err(NetError::Refused(_))));
+
     let address = stopping.url.trim_start_matches("http://").to_owned();
     stopping.stop().await;
     let listener = wait_for_port(&address).await;
     let member = cluster.members[2].clone();
     let dir = cluster.dirs[2].path();
     let back = TestMember::start(dir, listener, cluster.cluster_id, &member, None).await;
+
     // The leader has failed to connect while the member was down, and pauses.
     while let Err(NetError::Unreachable(text)) = unknown().await {
         assert!(text.contains("Connection refused"), "{text}");

@@ -24,6 +24,7 @@ async fn three_members_write_read_and_agree() {
             }
         })
     });
+
     for writer in writers.collect::<Vec<_>>() {
         writer.await.unwrap();
     }
@@ -40,9 +41,11 @@ async fn three_members_write_read_and_agree() {
 async fn answer_to_a_cancelled_call_reaches_no_later_call() {
     const READ_INDEX: u32 = 8;
     const GET_VOTE: u32 = 10;
+
     let cluster = TestCluster::new(2).await;
     let (from, to) = (&cluster.running[0], cluster.running[1].identity.member_id);
     put_with_retry(&from.node, "key").await;
+
     let call = |method| {
         from.transport
             .call(to, method, Bytes::new(), Duration::from_secs(60))
@@ -117,6 +120,7 @@ async fn followers_know_the_data_directories_of_each_other() {
             break added;
         }
     };
+
     let dir = tempfile::tempdir().unwrap();
     let joiner = TestMember::start(dir.path(), listener, cluster.cluster_id, &added, None).await;
     let (tls, limit) = (TlsContext::default(), Duration::from_secs(60));
@@ -129,6 +133,7 @@ async fn followers_know_the_data_directories_of_each_other() {
             }
         }
     };
+
     tokio::time::timeout(limit, all_have_met).await.unwrap();
     joiner.stop().await;
     cluster.stop().await;

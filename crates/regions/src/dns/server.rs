@@ -68,6 +68,7 @@ impl Server {
                 _ => format!("{error}; set --region-dns-listen to a free address of this machine"),
             },
         };
+
         let help = "DNS queries, by whether they were answered, or truncated or dropped by a limit, or invalid.";
         Ok(Self {
             udp: UdpSocket::bind(address).await.map_err(refused)?,
@@ -117,6 +118,7 @@ impl Server {
             self.count("dropped");
             return None;
         }
+
         let (response, bytes_max) = self.respond(query, source)?;
         let whole = response
             .to_vec()
@@ -142,6 +144,7 @@ impl Server {
                 sleep(ERROR_PAUSE).await;
                 continue;
             };
+
             let (source, is_cut_off) = (peer.ip().to_canonical(), self.view.borrow().is_cut_off);
             let verdict = match delayed.len() {
                 ..PENDING_MAX => limit.admit(source, Instant::now()),
@@ -187,6 +190,7 @@ impl Server {
             if self.view.borrow().is_cut_off {
                 sleep(CUT_OFF_DELAY).await;
             }
+
             let response = self.respond(&query, source)?.0.to_vec().ok()?;
             let length = u16::try_from(response.len()).ok()?.to_be_bytes();
             stream

@@ -49,6 +49,7 @@ fn ask(zone: &Zone, request: &Message, source: &str) -> Message {
 #[test]
 fn clients_get_the_nearest_region_that_is_up() {
     use RecordType::{A, AAAA};
+
     for (down, kind, source, subnet, answer, scope) in [
         (&[][..], A, "10.1.0.9", None, "10.0.0.1", None),
         (&[], A, "10.1.2.9", None, "10.0.0.2", None),
@@ -88,6 +89,7 @@ fn clients_get_the_nearest_region_that_is_up() {
             Some(EdnsOption::Subnet(subnet)) => Some(subnet.scope_prefix()),
             Some(_) | None => None,
         };
+
         assert_eq!(
             (&*found, found_scope),
             (answer, scope),
@@ -99,6 +101,7 @@ fn clients_get_the_nearest_region_that_is_up() {
 #[test]
 fn other_questions_get_the_answers_of_an_authoritative_server() {
     use ResponseCode::{NXDomain, NoError, Refused};
+
     for (name, kind, expected) in [
         (NAME, RecordType::NS, (NoError, 2, 0)),
         (NAME, RecordType::SOA, (NoError, 1, 0)),
@@ -206,6 +209,7 @@ fn each_network_gets_a_limited_number_of_responses_in_a_second() {
         [Verdict::Answer, Verdict::Truncate, Verdict::Drop].map(count),
         [RESPONSES_MAX, 50, 50]
     );
+
     // Two networks can share a counter.
     assert!((3..6).any(|it| limit.admit([192, 0, it, 1].into(), now) == Verdict::Answer));
     assert_eq!(

@@ -48,11 +48,13 @@ impl Zone {
                     .flat_map(Region::addresses),
             )
         };
+
         let mut networks = Vec::new();
         for home in plan.with_gateways() {
             let addresses = addresses(home);
             networks.extend(home.networks().map(|it| (it, addresses.clone())));
         }
+
         networks.sort_by_key(|(network, _)| Reverse(network.prefix_len()));
         Some(Self {
             name: absolute(&dns.name)?,
@@ -95,11 +97,13 @@ impl Zone {
         {
             return (ResponseCode::Refused, 0);
         }
+
         response.metadata.authoritative = true;
         if query.name != self.name {
             response.authorities.push(self.soa());
             return (ResponseCode::NXDomain, 0);
         }
+
         // The name keeps the letter case of the query, which resolvers vary against forgery.
         let record = |ttl, data| Record::from_rdata(query.name.clone(), ttl, data);
         let mut scope = 0;
@@ -121,6 +125,7 @@ impl Zone {
             }
             _ => {}
         }
+
         if response.answers.is_empty() {
             response.authorities.push(self.soa());
         }
@@ -138,9 +143,11 @@ pub(super) fn respond(zone: Option<&Zone>, bytes: &[u8], source: IpAddr) -> Opti
     if request.metadata.message_type != MessageType::Query {
         return None;
     }
+
     let mut response = Message::response(request.metadata.id, request.metadata.op_code);
     response.metadata = Metadata::response_from_request(&request.metadata);
     response.queries.extend(request.queries.first().cloned());
+
     let subnet = client_subnet(&request, bytes);
     let is_valid = is_valid && subnet.is_ok();
     let subnet = subnet.unwrap_or_default();
@@ -157,6 +164,7 @@ pub(super) fn respond(zone: Option<&Zone>, bytes: &[u8], source: IpAddr) -> Opti
         ([_], None) => (ResponseCode::ServFail, 0),
         _ => (ResponseCode::FormErr, 0),
     };
+
     response.metadata.response_code = code;
     if let Some(asked) = &request.edns {
         let mut edns = Edns::new();
@@ -197,6 +205,7 @@ fn client_subnet(request: &Message, bytes: &[u8]) -> Result<Option<IpNet>, Inval
         Some(_) => return Err(InvalidSubnet),
     };
     let subnet = IpNet::new(sent.addr(), sent.source_prefix()).map_err(|_| InvalidSubnet)?;
+
     // The parser ignores surplus bytes. The only valid encoding has none, no bits after the prefix, and
     // no scope.
     let valid = ClientSubnet::new(subnet.network(), subnet.prefix_len(), 0);

@@ -61,6 +61,7 @@ impl World {
         for _ in 0..seconds / PROBE_INTERVAL.as_secs() {
             self.now += PROBE_INTERVAL;
             self.snapshot.reports.clear();
+
             for (name, observer) in NAMES.into_iter().zip(&mut self.observers) {
                 for region in NAMES {
                     observer.record(
@@ -70,6 +71,7 @@ impl World {
                         plan.probe.recover_after(),
                     );
                 }
+
                 let report = Report {
                     votes: observer.votes(),
                     can_write: true,
@@ -79,6 +81,7 @@ impl World {
                     self.snapshot.reports.insert(name.to_owned(), report);
                 }
             }
+
             self.snapshot.state = self.snapshot.next_state(&plan, 100_000);
             self.snapshot.writer = self.snapshot.next_writer().map(|it| Writer {
                 region: it.name.clone(),
@@ -217,6 +220,7 @@ fn drain_is_previewed_and_spares_the_last_region() {
         "the clients of a move from a to c\nb becomes the writer in about 20s; its mirror is in sync\n"
     );
     world.snapshot = ctl::with_drained(&drained, "b", true).unwrap();
+
     let refused = ctl::with_drained(&world.snapshot, "c", true).unwrap_err();
     assert!(
         refused.to_string().contains("no other region is up"),
@@ -224,6 +228,7 @@ fn drain_is_previewed_and_spares_the_last_region() {
     );
     world.run(2, |_, _| true);
     assert_eq!(world.outcome(), "ccc c");
+
     world.run(6, |_, region| region != "c");
     assert_eq!(
         world.outcome(),
@@ -256,11 +261,13 @@ fn lag_includes_that_of_the_source() {
         ..World::new()
     };
     world.run(2, |_, _| true);
+
     let mut status = Status {
         snapshot: world.snapshot,
         ..Status::default()
     };
     "a".clone_into(&mut status.snapshot.head.source);
+
     let lags =
         |status: &Status| Vec::from_iter(status.rows_at(120_000).iter().map(|it| it.lag_seconds));
     assert_eq!(lags(&status), [0, 0, 30]);
@@ -365,6 +372,7 @@ fn batches_make_replicas_equal_and_fit_into_transactions() {
         }
         replica
     };
+
     let (mut target, source) = (replica(), replica());
     for batch in target.batches_from(&source) {
         let entries = Vec::from_iter(batch.iter().filter_map(|(_, entry)| entry.as_ref()));
@@ -376,6 +384,7 @@ fn batches_make_replicas_equal_and_fit_into_transactions() {
                 .chunk_by(|a, b| a.revision == b.revision)
                 .all(|it| it.len() == 2)
         );
+
         for (key, entry) in batch {
             match entry {
                 Some(entry) => target.entries.insert(key, entry),
@@ -408,6 +417,7 @@ fn refused_key_is_left_out_and_others_stay_together() {
         ("d", 3),
         ("e", 3),
     ]);
+
     let mut batches = Batches(Replica::default().batches_from(&source).into());
     let (mut written, mut problems) = (Vec::new(), Vec::new());
     while let Some(batch) = batches.0.pop_front() {
@@ -423,6 +433,7 @@ fn refused_key_is_left_out_and_others_stay_together() {
     }
     assert_eq!(written, ["abc", "de"]);
     assert_eq!(problems, ["the key large is not mirrored: too large"]);
+
     let outage = batches.split(Vec::new(), catena_client::Error::Deadline.into());
     assert!(outage.is_err());
 }

@@ -159,12 +159,14 @@ impl Balancer {
     pub fn apply(&mut self, instances: &[Arc<Instance>], now: Duration) {
         let is_first = self.generations.list == 1;
         let schemes = &self.options.schemes;
+
         // Instances without an epoch can have the same identity.
         let mut former: HashMap<_, Vec<InstanceState>> = HashMap::new();
         for state in std::mem::take(&mut self.states) {
             let states = former.entry(identity(&state.instance, schemes));
             states.or_default().push(state);
         }
+
         for instance in instances {
             let instance = Arc::clone(instance);
             let states = former.get_mut(&identity(&instance, schemes));
@@ -185,8 +187,10 @@ impl Balancer {
             };
             self.states.push(state);
         }
+
         self.states
             .sort_by(|a, b| a.instance.id.cmp(&b.instance.id));
+
         let states = self.states.iter().enumerate();
         self.index_by_key = states.map(|(index, state)| (state.key, index)).collect();
         self.generations.list += 1;
@@ -258,6 +262,7 @@ impl Balancer {
         if let [only] = selections {
             return self.pick_from(only, context, now, rng);
         }
+
         let healthy = selections.iter().find(|selection| {
             let group = self.groups.of(selection);
             group.refresh(
@@ -269,6 +274,7 @@ impl Balancer {
             );
             group.has_healthy(&self.states, context.tried)
         });
+
         let mut first_error = None;
         for selection in healthy.into_iter().chain(selections) {
             match self.pick_from(selection, context, now, rng) {
@@ -294,6 +300,7 @@ impl Balancer {
             self.generations,
             rng,
         );
+
         let request = PickRequest {
             hash: context.hash,
             tried: context.tried,
@@ -302,6 +309,7 @@ impl Balancer {
             now,
         };
         let chosen = group.choose(&self.states, &self.options, request, rng);
+
         // All candidates have an endpoint.
         let chosen = chosen.and_then(|index| Some((index, self.states[index].endpoint.clone()?)));
         let Some((index, endpoint)) = chosen else {
@@ -311,6 +319,7 @@ impl Balancer {
             };
             return Err(explain(&self.states, group, is_selected, context.tried));
         };
+
         self.panics += u64::from(group.is_in_panic());
         Ok(self.start_call(index, endpoint, now))
     }
@@ -339,9 +348,11 @@ impl Balancer {
         let Some(index) = self.index_by_key.get(&token.key).copied() else {
             return;
         };
+
         let state = &mut self.states[index];
         state.in_flight = state.in_flight.saturating_sub(1);
         state.stop_waiting(token.call);
+
         let elapsed = now.saturating_sub(token.started);
         match outcome.class {
             Class::Failure | Class::Unreachable => {
@@ -357,6 +368,7 @@ impl Balancer {
             Class::Success | Class::Canceled if token.answered => {}
             Class::Success | Class::Canceled => self.record_latency(index, elapsed, now),
         }
+
         if let Some(options) = self.options.ejection {
             self.record_outcome(index, &token, outcome.class, &options, now);
         }
@@ -397,6 +409,7 @@ impl Balancer {
                 *is_candidate |= group.contains(index);
             }
         }
+
         let states = self.states.iter().zip(is_candidate);
         states
             .filter(|(_, is_candidate)| *is_candidate)
@@ -415,6 +428,7 @@ impl Balancer {
         let is_trial = state.start_call(self.next_call, now);
         // The instance takes no other call until the trial has ended.
         self.generations.health += u64::from(is_trial);
+
         Pick {
             key: state.key,
             instance: Arc::clone(&state.instance),

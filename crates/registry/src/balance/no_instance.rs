@@ -38,8 +38,10 @@ impl fmt::Display for NoInstance {
         if self.known == 0 {
             return write!(f, "{}: no instances are known", Self::REASON);
         }
+
         let (reason, known) = (Self::REASON, self.known);
         write!(f, "{reason}: none of {known} known instances is available")?;
+
         let counts = [
             (self.disabled, "disabled"),
             (self.not_up, "not up"),
@@ -54,6 +56,7 @@ impl fmt::Display for NoInstance {
             (self.ejected, "ejected"),
             (self.tried, "tried"),
         ];
+
         let mut separator = ':';
         for (count, what) in counts.into_iter().filter(|(count, _)| *count > 0) {
             write!(f, "{separator} {count} {what}")?;

@@ -136,6 +136,7 @@ impl Options {
             Some(Err(error)) => errors.push(error),
             None => {}
         }
+
         match settings.panic_threshold {
             Some(threshold) if (0.0..=1.0).contains(&threshold) => {
                 options.panic_threshold = threshold;
@@ -145,8 +146,10 @@ impl Options {
             )),
             None => {}
         }
+
         options.subset = settings.subset.unwrap_or(options.subset);
         options.labels.extend(settings.labels.clone());
+
         let result = match errors.is_empty() {
             true => Ok(()),
             false => Err(errors.join("; ")),
@@ -202,6 +205,7 @@ mod tests {
             subset: Some(5),
             ..ServiceSettings::default()
         };
+
         let (with_settings, result) = options.with_settings(&settings);
         assert_eq!(result, Ok(()));
         assert_eq!(with_settings.algorithm, Algorithm::Ring);
@@ -209,6 +213,7 @@ mod tests {
         assert_eq!(with_settings.subset, 5);
         settings.panic_threshold = Some(f64::NAN);
         settings.lb = Some("best".to_owned());
+
         let (with_settings, result) = options.with_settings(&settings);
         let error = result.unwrap_err();
         assert!(

@@ -41,6 +41,7 @@ impl AttemptTrace {
                 Protocol::Grpc => span.set("rpc.system", "grpc".into()),
                 Protocol::Http => span.set("http.request.method", head.method.as_str().into()),
             }
+
             span.set("peer.service", instance.service.as_str().into());
             span.set("catena.instance", Attribute::Text(&instance.id));
             span.set(
@@ -50,6 +51,7 @@ impl AttemptTrace {
             span.set("catena.attempt", Attribute::Integer(call.attempts() as i64));
             parent.event("instance chosen", &[("id", Attribute::Text(&instance.id))]);
         }
+
         Some(Self {
             parent,
             span,
@@ -81,6 +83,7 @@ impl AttemptTrace {
             Class::Failure => Some("CALL_FAILED"),
             Class::Canceled => None,
         };
+
         let instance = &self.picked.instance;
         let series = (Kind::Call, instance.service.as_str(), &*instance.id);
         let latency = self.latency.unwrap_or_else(|| started.elapsed());

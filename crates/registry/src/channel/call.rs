@@ -167,6 +167,7 @@ impl Call {
         if history.skips == 0 {
             history.group_key = self.hash.unwrap_or_else(rand::random);
         }
+
         let mut groups = split.weighted(history.group_key);
         // These groups take the call if no instance of the others can be reached.
         let mut standby = split.standby();
@@ -179,6 +180,7 @@ impl Call {
                 groups.rotate_left(1);
             }
         }
+
         match self.pick_among(balancer, &groups, history) {
             Err(_none) if !standby.is_empty() => {
                 groups.append(&mut standby);
@@ -202,10 +204,12 @@ impl Call {
             };
             balancer.pick(groups, &context.allow_ejected(allow_ejected))
         };
+
         let mut picked = pick(&history.used[..], false);
         if picked.is_err() && !history.used.is_empty() {
             picked = pick(&history.not_connected, false);
         }
+
         // None of the instances in service could be reached: try the ejected ones.
         if picked.is_err() && !history.not_connected.is_empty() {
             picked = pick(&history.not_connected, true);

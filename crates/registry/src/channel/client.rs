@@ -68,6 +68,7 @@ impl Client {
         });
         let balancer = SharedBalancer::new(service, schemes, options.balance.clone());
         let balancer = Arc::new(balancer);
+
         let pool_options = catena_http_client::Options {
             tls: options.tls.clone(),
             connect_timeout: options.connect_timeout,
@@ -77,6 +78,7 @@ impl Client {
             Protocol::Grpc => Pool::http2(&pool_options),
             Protocol::Http => Pool::http1(&pool_options),
         });
+
         let mut tasks = JoinSet::new();
         let (idle, swept) = (options.idle, Arc::clone(&pool));
         let following = shared_balancer::follow_service(
@@ -92,6 +94,7 @@ impl Client {
                 swept.retain(idle, &|key| listed.contains(&key));
             },
         );
+
         tasks.spawn(following.boxed());
         if let Some(health) = options.health.clone() {
             let (balancer, pool) = (Arc::clone(&balancer), Arc::clone(&pool));
@@ -102,6 +105,7 @@ impl Client {
                     .spawn(health::run(balancer, HttpProbe::new(pool, &health), health).boxed()),
             };
         }
+
         Self {
             protocol,
             balancer,
@@ -139,6 +143,7 @@ impl Client {
         if !call.is_first_attempt() {
             self.balancer.count_retry();
         }
+
         let (picked, mut guard) = match call.pick(&self.balancer) {
             Ok(picked) => picked,
             // Boxed, so that the futures of all other calls stay small.
@@ -148,6 +153,7 @@ impl Client {
             let reason = "its request body is too long to be sent again".to_owned();
             return Err(picked.error(FailureKind::Refused, reason));
         };
+
         let remaining = call
             .deadline
             .map(|it| it.saturating_duration_since(Instant::now()));
@@ -155,6 +161,7 @@ impl Client {
             return Err(Error::Deadline);
         }
         guard.trace = AttemptTrace::start(call, &picked, self.protocol);
+
         let attempt = Attempt {
             trace: guard
                 .trace
@@ -164,6 +171,7 @@ impl Client {
             body,
             timeout: remaining.map(|remaining| self.protocol.header(remaining)),
         };
+
         let sent = {
             let endpoint = picked.endpoint.for_client();
             let sending = pin!(self.pool.send(picked.key.0, &endpoint, attempt));
@@ -172,6 +180,7 @@ impl Client {
                 None => Ok(sending.await),
             }
         };
+
         let error = match sent {
             Ok(Ok(head)) => {
                 guard.answered();
@@ -188,6 +197,7 @@ impl Client {
                 Error::Deadline
             }
         };
+
         log_failure(call, &picked, &error);
         call.record(picked.key, Some(&error));
         Err(error)
@@ -202,6 +212,7 @@ impl Client {
         if !call.is_first_attempt() {
             return Err(error);
         }
+
         let limit = Instant::now() + self.options.discovery_wait;
         let limit = call.deadline.map_or(limit, |deadline| deadline.min(limit));
         let mut synced = self.balancer.synced();
@@ -215,6 +226,7 @@ impl Client {
                 break call.pick(&self.balancer);
             }
         };
+
         if picked.is_err() && !call.is_optional {
             Span::count_unsent_call(self.balancer.service().as_str());
         }

@@ -154,6 +154,7 @@ mod tests {
             status.message(),
             "service user: NO_INSTANCE: no instances are known; last error: deadline exceeded"
         );
+
         let error = Error::of(&status).unwrap();
         assert!(error.reason() == "NO_INSTANCE" && !error.is_unknown_outcome());
         assert_eq!(Status::from(Error::Deadline).code(), Code::DeadlineExceeded);

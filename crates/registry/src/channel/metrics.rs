@@ -50,6 +50,7 @@ pub fn write_metrics(channels: &[Channel], text: &mut String) {
             .iter()
             .map(|channel| [("service", channel.service().as_str())])
     };
+
     for (name, help, count) in COUNTERS {
         let values = channels.iter().map(|channel| count(&channel.totals()));
         write_samples(
@@ -59,6 +60,7 @@ pub fn write_metrics(channels: &[Channel], text: &mut String) {
             labels().zip(values),
         );
     }
+
     let instances: Vec<_> = channels.iter().map(Channel::instances).collect();
     for (name, help, value) in GAUGES {
         let sums = instances.iter().map(|views| views.iter().map(value).sum());

@@ -78,12 +78,14 @@ impl ResponseBody {
             deadline,
             timer: None,
         };
+
         call.count_unknown_status(&parts.headers);
         let mut body = Self {
             inner,
             endpoint: Some(call.picked.endpoint.clone()),
             call: Some(call),
         };
+
         // The caller may never read an empty body, such as that of a gRPC response with trailers
         // only.
         if body.inner.is_end_stream() {
@@ -167,6 +169,7 @@ impl Body for ResponseBody {
             }
             return Poll::Ready(Some(Err(Error::Deadline)));
         }
+
         match ready!(polled) {
             // The instance has data ready, so the caller reads too slowly. The call ends as
             // cancelled, not as a failure of the instance. The last part is still returned: it can be
@@ -277,16 +280,20 @@ mod tests {
             head_outcome(Protocol::Grpc, StatusCode::OK, &HeaderMap::new()),
             None
         );
+
         let from_proxy = head_outcome(Protocol::Grpc, StatusCode::BAD_GATEWAY, &HeaderMap::new());
         assert_eq!(from_proxy.unwrap().class, Class::Failure);
+
         let not_found = headers(&[("grpc-status", "5")]);
         let outcome = trailers_outcome(Protocol::Grpc, &not_found).unwrap();
         assert_eq!(outcome.class, Class::Success);
+
         let later = headers(&[("retry-after", "3")]);
         let outcome = head_outcome(Protocol::Http, StatusCode::SERVICE_UNAVAILABLE, &later);
         let outcome = outcome.unwrap();
         assert_eq!(outcome.class, Class::Failure);
         assert_eq!(outcome.retry_after, Some(Duration::from_secs(3)));
+
         // This date has passed.
         let dated = headers(&[("retry-after", "Wed, 21 Oct 2015 07:28:00 GMT")]);
         let outcome = head_outcome(Protocol::Http, StatusCode::OK, &dated).unwrap();

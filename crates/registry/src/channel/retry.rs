@@ -48,6 +48,7 @@ pub async fn retry<A: Attempts>(call: &Call, attempts: &A) -> A::Output {
         let Some(wait) = attempts.wait(&output, backoff.pause(&mut rand::rng())) else {
             return output;
         };
+
         drop(output);
         sleep(wait).await;
         if let Some(span) = Span::current() {

@@ -113,6 +113,7 @@ impl SharedBalancer {
         if let Some(preferences) = &mut state.preferences {
             preferences.refresh(&mut state.balancer);
         }
+
         let Pick {
             key,
             instance,
@@ -121,11 +122,13 @@ impl SharedBalancer {
         } = state
             .balancer
             .pick_among(selections, context, now, &mut state.rng)?;
+
         let picked = PickedInstance {
             key,
             instance,
             endpoint,
         };
+
         let guard = CallGuard {
             balancer: Arc::clone(self),
             token: Some(token),
@@ -195,6 +198,7 @@ impl SharedBalancer {
     fn apply(&self, change: &Change) {
         self.has_had_instances
             .fetch_or(!change.all.is_empty(), Ordering::Relaxed);
+
         let now = self.now();
         let result = {
             let balancer = &mut self.state.lock().balancer;
@@ -204,6 +208,7 @@ impl SharedBalancer {
         if let Err(reason) = result {
             warn!(service = %self.service, reason, "invalid service setting ignored");
         }
+
         debug!(
             service = %self.service,
             instances = change.all.len(),
@@ -400,6 +405,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn health_checks_pause_only_without_running_calls() {
         const HOUR: Duration = Duration::from_secs(3600);
+
         let balancer = balancer_with(1);
         let checks = Arc::new(AtomicU64::new(0));
         let checks_in_an_hour = async || {
@@ -409,6 +415,7 @@ mod tests {
             let _elapsed = tokio::time::timeout(HOUR, running).await;
             checks.load(Ordering::Relaxed) - before
         };
+
         let (_picked, call) = balancer
             .pick(&[&Selection::default()], &Context::default())
             .unwrap();

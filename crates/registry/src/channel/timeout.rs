@@ -92,8 +92,10 @@ mod tests {
             deadline.map(|at| (at - now).as_secs() / 60)
         };
         assert_eq!(deadline(CallTimeout::Default, &headers), Some(2));
+
         headers.extend([Protocol::Grpc.header(Duration::from_secs(5 * 60))]);
         assert_eq!(deadline(CallTimeout::Default, &headers), Some(5));
+
         let own = CallTimeout::Within(Duration::from_secs(9 * 60));
         assert_eq!(deadline(own, &headers), Some(9));
         assert_eq!(deadline(CallTimeout::Never, &headers), None);

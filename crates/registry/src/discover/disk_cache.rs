@@ -97,6 +97,7 @@ impl DiskCache {
             TryLockError::WouldBlock => error("it is in use by another process".to_owned()),
             TryLockError::Error(cause) => error(format!("cannot lock it: {cause}")),
         })?;
+
         let mut services = match read(path) {
             Ok(services) => services,
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
@@ -109,6 +110,7 @@ impl DiskCache {
                 BTreeMap::new()
             }
         };
+
         // None of them is followed yet.
         for service in services.values_mut() {
             service.unused_since_ms.get_or_insert_with(unix_millis);
@@ -185,6 +187,7 @@ impl DiskCache {
             v: VERSION,
             services,
         };
+
         let path = self.path.clone();
         let written = spawn_blocking(move || write(&path, &content)).await;
         match written {
@@ -269,15 +272,19 @@ mod tests {
             "used-again": {"settings": {}, "instances": [], "unused_since_ms": 1},
         }});
         fs::write(&path, content.to_string()).unwrap();
+
         let disk_cache = Arc::new(DiskCache::open(&path).unwrap());
         let used_again = ServiceName::new("used-again").unwrap();
         assert!(disk_cache.load(&used_again).is_some());
+
         disk_cache.save(&user(), &snapshot());
         disk_cache.release(&user());
         disk_cache.write().await;
+
         let services = read(&path).unwrap();
         let names: Vec<&str> = services.keys().map(String::as_str).collect();
         assert_eq!(names, ["followed", "recent", "used-again", "user"]);
+
         let unused_since = |name: &str| services[name].unused_since_ms;
         assert_eq!(unused_since("recent"), Some(yesterday));
         assert_eq!(unused_since("used-again"), None);

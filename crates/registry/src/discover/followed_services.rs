@@ -55,6 +55,7 @@ impl FollowedServices {
                 limit: SERVICES_MAX,
             });
         }
+
         let views = follow();
         let followed = FollowedService {
             views: views.clone(),
@@ -124,12 +125,14 @@ mod tests {
         };
         let (sender, receiver) = watch::channel(view(false));
         let user = services.view(&service, || receiver).unwrap();
+
         let release = || services.release_if_unused(&service, &sender);
         assert!(!release());
         drop(user);
         assert!(!release());
         sender.send_replace(view(true));
         assert!(!release());
+
         sender.send_replace(view(false));
         assert_eq!(services.snapshots().len(), 1);
         assert!(release());

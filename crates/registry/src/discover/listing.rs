@@ -76,6 +76,7 @@ impl Lister<'_> {
             let Some(prefix) = area.services_prefix(self.namespace) else {
                 continue;
             };
+
             for kv in self.read(request::get_prefix(prefix.clone())).await? {
                 let key = String::from_utf8_lossy(&kv.key);
                 let rest = key.strip_prefix(&prefix).unwrap_or_default();
@@ -92,6 +93,7 @@ impl Lister<'_> {
                 }
             }
         }
+
         let info = |(name, keys)| ServiceInfo { name, keys };
         Ok((found.into_iter().map(info).collect(), unreadable))
     }
@@ -104,15 +106,18 @@ impl Lister<'_> {
             debug!(%error, "cannot search the store for services");
             false
         });
+
         for service in search.services {
             if !self.has_only_copies(&service).await? {
                 services.insert(service);
             }
         }
         unreadable.extend(search.unreadable);
+
         for service in &services {
             unreadable.extend(self.unreadable(service).await?);
         }
+
         unreadable.sort();
         unreadable.dedup_by(|a, b| a.key == b.key);
         Ok(Listing {
@@ -168,6 +173,7 @@ impl Lister<'_> {
                 if pages.next().is_none() {
                     return Ok(false);
                 }
+
                 let page = RangeRequest {
                     range_end: Bytes::from(end),
                     keys_only: true,
@@ -176,6 +182,7 @@ impl Lister<'_> {
                 };
                 let page = self.read(page).await?;
                 let Some(last) = page.last() else { break };
+
                 start = [&last.key[..], b"\0"].concat().into();
                 for kv in page {
                     if search.candidates == CANDIDATES_MAX {
@@ -194,12 +201,15 @@ impl Lister<'_> {
         let Some((name, id)) = layout::split_root_key(&text) else {
             return Ok(());
         };
+
         let tries = search.tries.entry(name.to_owned()).or_default();
         if *tries == CANDIDATES_PER_PREFIX_MAX {
             return Ok(());
         }
+
         *tries += 1;
         search.candidates += 1;
+
         let found = self.read(request::get(key)).await?;
         if !found
             .iter()
@@ -207,6 +217,7 @@ impl Lister<'_> {
         {
             return Ok(());
         }
+
         *tries = CANDIDATES_PER_PREFIX_MAX;
         match ServiceName::lenient(name) {
             Ok(name) => search.services.push(name),

@@ -32,9 +32,11 @@ pub(super) fn merge(mut candidates: Vec<Candidate<'_>>) -> Vec<Cow<'_, Instance>
         let ids = (&a.entry.instance.id, &b.entry.instance.id);
         rank(a).cmp(&rank(b)).then(ids.0.cmp(ids.1))
     });
+
     // If all entries have the same rank, none takes precedence and addresses need not be compared.
     let ranks = (candidates.first().map(rank), candidates.last().map(rank));
     let has_several_ranks = ranks.0 != ranks.1;
+
     let mut address_owners: HashMap<String, (bool, Layout)> = HashMap::new();
     let mut ids: HashSet<Cow<'_, str>> = HashSet::with_capacity(candidates.len());
     let mut instances = Vec::with_capacity(candidates.len());
@@ -45,6 +47,7 @@ pub(super) fn merge(mut candidates: Vec<Candidate<'_>>) -> Vec<Cow<'_, Instance>
         if has_several_ranks {
             addresses.extend(instance.endpoints.iter().map(Endpoint::address));
         }
+
         let is_duplicate = addresses.iter().any(|address| {
             address_owners
                 .get(address)
@@ -53,6 +56,7 @@ pub(super) fn merge(mut candidates: Vec<Candidate<'_>>) -> Vec<Cow<'_, Instance>
         if is_duplicate {
             continue;
         }
+
         let mut merged = Cow::Borrowed(instance);
         if !ids.insert(Cow::Borrowed(&instance.id)) {
             let id = format!("{}/{}", candidate.entry.layout.as_str(), instance.id);
@@ -64,6 +68,7 @@ pub(super) fn merge(mut candidates: Vec<Candidate<'_>>) -> Vec<Cow<'_, Instance>
         address_owners.extend(addresses.into_iter().map(|address| (address, rank)));
         instances.push(merged);
     }
+
     instances.sort_by(|a, b| a.id.cmp(&b.id));
     instances
 }
@@ -109,6 +114,7 @@ mod tests {
                 false,
             ),
         ];
+
         assert_eq!(ids(&entries), ["n"]);
         assert_eq!(ids(&entries[..4]), ["k"]);
         assert_eq!(ids(&entries[..3]), ["1", "h:2"]);

@@ -104,6 +104,7 @@ impl ServiceTable {
                 self.put(area, kv);
             }
         }
+
         for (key, mut row) in before {
             let retained_until = match history {
                 History::Lost => row.retained_until.or(Some(now + self.retention)),
@@ -201,6 +202,7 @@ impl ServiceTable {
             | RowContent::Ignored
             | RowContent::Unreadable(_) => None,
         });
+
         let mut merged = merge(candidates.collect());
         for instance in &mut merged {
             let key = (
@@ -211,6 +213,7 @@ impl ServiceTable {
                 over.apply(instance.to_mut());
             }
         }
+
         let unchanged = |instance: &Instance| {
             let index = self
                 .published
@@ -220,6 +223,7 @@ impl ServiceTable {
                 .same_for_callers(instance)
                 .then(|| previous.clone())
         };
+
         let all: Arc<[Arc<Instance>]> = merged
             .into_iter()
             .map(|instance| unchanged(&instance).unwrap_or_else(|| Arc::new(instance.into_owned())))
@@ -391,13 +395,16 @@ mod tests {
         let now = Instant::now();
         let both = vec![plain("1", "h:1", 2), plain("2", "h:2", 3)];
         load(&mut table, both, History::Same, now);
+
         let published = table.instances();
         load(&mut table, Vec::new(), History::Lost, now);
         assert!(Arc::ptr_eq(&published, &table.instances()));
         assert!(table.has_retained());
+
         // One instance returns. A later read of the same store does not affect the other, which is
         // still retained.
         table.apply(Area::Plain, &put(&plain("2", "h:2", 7)));
+
         load(
             &mut table,
             vec![plain("2", "h:2", 7)],
@@ -432,10 +439,12 @@ mod tests {
             now,
         );
         let before = table.instances();
+
         // The value is written again unchanged: callers see no difference.
         table.apply(Area::Plain, &put(&plain("1", "h:1", 5)));
         assert!(Arc::ptr_eq(&before, &table.instances()));
         table.apply(Area::Plain, &put(&plain("1", "h:9", 6)));
+
         let after = table.instances();
         assert!(!Arc::ptr_eq(&before[0], &after[0]));
         assert!(Arc::ptr_eq(&before[1], &after[1]));
@@ -472,9 +481,11 @@ mod tests {
                 vec![kv("/registry-service/v1/default/user", r#"{"lb":"rr"}"#, 4)],
             ),
         ];
+
         table.load(reading, History::Same, Instant::now());
         assert_eq!(table.instances()[0].weight, 7);
         assert_eq!(table.settings().lb.as_deref(), Some("rr"));
+
         table.apply(
             Area::Overrides,
             &delete("/registry-override/v1/default/user/1"),

@@ -180,6 +180,7 @@ impl ServiceWatch {
         } else {
             FIRST_READ_TIMEOUT
         };
+
         loop {
             let ranges = self.ranges(|range, _| range);
             match self.read_areas(ranges, within).await {
@@ -192,12 +193,14 @@ impl ServiceWatch {
                             "the store has lost data, keeping the last known instances"
                         );
                     }
+
                     if snapshot.is_root_denied && !self.is_root_denied {
                         info!(
                             service = %self.service,
                             "no permission to read instances of go-zero and grpc naming, using the other layouts"
                         );
                     }
+
                     self.is_root_denied = snapshot.is_root_denied;
                     self.cluster_id = snapshot.cluster_id;
                     self.table.load(snapshot.areas, history, Instant::now());
@@ -264,6 +267,7 @@ impl ServiceWatch {
                     continue;
                 }
             };
+
             match self.process_events(&mut watches).await {
                 WatchEnd::Reread(history) => return history,
                 WatchEnd::Reopen(error) => {
@@ -354,6 +358,7 @@ impl ServiceWatch {
             revision: seen_revisions.get(&area).copied().unwrap_or_default(),
             ..range
         });
+
         let past = match self.read_areas(ranges, REQUEST_TIMEOUT).await {
             Ok(past) => past,
             Err(error) if error.is_future_revision() => return Comparison::Reread(History::Lost),
@@ -364,13 +369,16 @@ impl ServiceWatch {
                 return Comparison::Unknown;
             }
         };
+
         if past.is_root_denied != self.is_root_denied {
             return Comparison::Reread(History::Same);
         }
+
         let matches = |(area, kvs): &(Area, Vec<KeyValueView>)| self.table.matches(*area, kvs);
         if past.cluster_id == self.cluster_id && past.areas.iter().all(matches) {
             return Comparison::Same;
         }
+
         info!(service = %self.service, "the store's history has changed");
         Comparison::Reread(History::Lost)
     }
@@ -382,6 +390,7 @@ impl ServiceWatch {
             if area == Area::Root && self.is_root_denied {
                 continue;
             }
+
             let prefix = self.table.prefix(area).to_owned();
             let range = match area {
                 Area::Settings => request::watch(prefix),
@@ -389,6 +398,7 @@ impl ServiceWatch {
                     request::watch_prefix(prefix)
                 }
             };
+
             let seen_revision = self.seen_revisions.get(&area).copied().unwrap_or_default();
             let watch = self.kv.watch(WatchCreateRequest {
                 start_revision: seen_revision + 1,
@@ -431,9 +441,11 @@ impl ServiceWatch {
             });
             Ok((first, try_join_all(others).await?))
         };
+
         let read = timeout(within, read).await;
         let (first, others) = read.unwrap_or(Err(Error::Deadline))?;
         let header = first.header.unwrap_or_default();
+
         let is_root_denied = others.iter().any(Option::is_none);
         let others = others.into_iter().map(Option::unwrap_or_default);
         let kvs = |range: RangeResponse| range.kvs.iter().map(|kv| kv.view()).collect();
@@ -487,6 +499,7 @@ impl ServiceWatch {
                     == (snapshot.synced, snapshot.stale, snapshot.skipped);
             !same || !view.first_read_done
         };
+
         // Save before publishing: a user that has seen the snapshot may close the registry and rely
         // on the file.
         if let Some(disk_cache) = &self.disk_cache
@@ -495,6 +508,7 @@ impl ServiceWatch {
         {
             disk_cache.save(&self.service, &snapshot);
         }
+
         self.views.send_if_modified(|view| {
             *view = View {
                 snapshot: Arc::new(snapshot),

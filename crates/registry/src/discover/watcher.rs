@@ -83,6 +83,7 @@ fn change(before: Option<&Snapshot>, now: &Snapshot) -> Change {
         synced: now.synced,
         stale: now.stale,
     };
+
     let mut old = before.map_or(&[][..], |before| &before.instances);
     let mut new = &now.instances[..];
     loop {
@@ -92,6 +93,7 @@ fn change(before: Option<&Snapshot>, now: &Snapshot) -> Change {
             (None, Some(_)) => Ordering::Greater,
             (None, None) => return change,
         };
+
         if order.is_le() {
             let previous = pop_front(&mut old);
             if order.is_eq() {

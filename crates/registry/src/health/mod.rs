@@ -85,10 +85,12 @@ pub enum Check {
 pub(crate) async fn run<P: Probe>(balancer: Arc<SharedBalancer>, probe: P, options: Options) {
     let rng = SmallRng::from_rng(&mut rand::rng());
     let mut schedule = Schedule::new(options.interval, options.failures, rng);
+
     // Instances that are due and wait for other checks to end. None is added again before its own
     // check has ended.
     let mut due = VecDeque::new();
     let mut running = FuturesUnordered::new();
+
     let period = (options.interval / 5).clamp(TICK_MIN, TICK_MAX);
     let mut tick = pin!(sleep(Duration::ZERO));
     loop {
@@ -97,6 +99,7 @@ pub(crate) async fn run<P: Probe>(balancer: Arc<SharedBalancer>, probe: P, optio
         {
             running.push(check(&probe, view, options.timeout));
         }
+
         tokio::select! {
             Some((view, found)) = running.next(), if !running.is_empty() => {
                 let failure = found.err();

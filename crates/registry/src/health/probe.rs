@@ -124,6 +124,7 @@ impl GrpcProbe {
             .header("grpc-timeout", "10S")
             .body(body)
             .map_err(|error| error.to_string())?;
+
         let (head, body) = send(&self.pool, key, endpoint, request).await?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|error| error.to_string())?;
@@ -174,6 +175,7 @@ impl Probe for HttpProbe {
             let response = send(&self.pool, key, endpoint, request).await?;
             Ok::<_, String>(response.status().as_u16())
         };
+
         let status = get(path).await?;
         if let Class::Failure | Class::Unreachable = Class::of_http(status) {
             return Err(format!("GET {path} returned {status}"));

@@ -82,6 +82,7 @@ impl Schedule {
     ) -> Option<bool> {
         let target = self.targets.get_mut(&key)?;
         target.running = false;
+
         let spread = self.rng.random_range(1.0 - JITTER..1.0 + JITTER);
         target.due_at = now + self.interval.mul_f64(spread);
         target.failures = if succeeded {
@@ -89,6 +90,7 @@ impl Schedule {
         } else {
             target.failures.saturating_add(1)
         };
+
         let alive = if target.alive {
             target.failures < self.failures_max
         } else {

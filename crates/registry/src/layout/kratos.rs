@@ -35,6 +35,7 @@ pub(super) fn encode(instance: &Instance) -> String {
     let mut set = |name: &str, value: Option<String>| {
         metadata.extend(value.map(|value| (name.to_owned(), value)));
     };
+
     let weight = instance.weight;
     set(
         WEIGHT,
@@ -42,6 +43,7 @@ pub(super) fn encode(instance: &Instance) -> String {
     );
     set(REGION, instance.region.clone());
     set(ZONE, instance.zone.clone());
+
     go_json::encode(&Value {
         id: instance.id.clone(),
         name: instance.service.to_string(),
@@ -61,6 +63,7 @@ pub(super) fn decode(service: &ServiceName, text: &str) -> Result<Instance, Unre
     let value: Value = serde_json::from_str(text)?;
     let endpoints = value.endpoints.unwrap_or_default();
     let endpoints: Vec<_> = endpoints.iter().filter_map(|text| endpoint(text)).collect();
+
     if value.id.is_empty() {
         return Err(Unreadable::new("`id` is empty"));
     }
@@ -74,11 +77,13 @@ pub(super) fn decode(service: &ServiceName, text: &str) -> Result<Instance, Unre
             "`endpoints` has no scheme://host:port with http, https, grpc or grpcs",
         ));
     }
+
     let mut metadata = value.metadata.unwrap_or_default();
     let weight = metadata.get(WEIGHT).and_then(|text| text.parse().ok());
     if weight.is_some() {
         metadata.remove(WEIGHT);
     }
+
     Ok(Instance {
         version: value.version,
         weight: weight.unwrap_or(WEIGHT_DEFAULT).min(WEIGHT_MAX),

@@ -263,6 +263,7 @@ pub(crate) fn decode(
             "the value has more than {VALUE_BYTES_MAX} bytes"
         )));
     }
+
     let text = std::str::from_utf8(value);
     let text = text.map_err(|_not_utf8| Unreadable::new("the value is not UTF-8"))?;
     let (layout, instance) = match area {
@@ -280,6 +281,7 @@ pub(crate) fn decode(
             return Err(Unreadable::new("the key holds no instance"));
         }
     };
+
     let mut instance = instance?;
     instance.revision = revision;
     Ok(Entry { layout, instance })
@@ -318,6 +320,7 @@ pub(crate) fn service_of(area: Area, rest: &str, value: &[u8]) -> Result<Service
             rest.split_once('/').map_or("", |(name, _id)| name)
         }
     };
+
     match name {
         "" => Err(Unreadable::new("the key does not end in SERVICE/ID")),
         name => Ok(ServiceName::lenient(name)?),

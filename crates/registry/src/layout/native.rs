@@ -82,6 +82,7 @@ impl Value {
         if self.endpoints.is_empty() {
             return Err(Unreadable::new("`endpoints` is empty"));
         }
+
         Ok(Instance {
             id: self.id,
             service: service.clone(),

@@ -58,9 +58,11 @@ fn native_requires_four_fields_and_a_matching_key() {
     let mut expected = Instance::new(service("user"), "a", vec!["grpc://h:1".parse().unwrap()]);
     expected.revision = 5;
     assert_eq!(entry.instance, expected);
+
     let heavy = least.replace("\"unknown\":[]", "\"weight\":4000000000");
     let entry = read(Area::Native, "a", &heavy).unwrap();
     assert_eq!(entry.instance.weight, crate::WEIGHT_MAX);
+
     for (rest, bad) in [
         ("b", least.to_owned()),
         ("a", least.replace("\"user\"", "\"order\"")),
@@ -84,16 +86,19 @@ fn kratos_format_matches_go() {
         value,
         r#"{"id":"7f3a","name":"user","version":"v1.2","metadata":null,"endpoints":["http://10.0.0.3:8000","grpc://10.0.0.3:9000"]}"#
     );
+
     instance.weight = 30;
     instance.zone = Some("z<1".to_owned());
     instance
         .metadata
         .insert("canary".to_owned(), "a&b".to_owned());
+
     let value = Layout::Kratos.value(&instance);
     assert!(
         value.contains(r#""metadata":{"canary":"a\u0026b","weight":"30","zone":"z\u003c1"}"#),
         "{value}"
     );
+
     instance.revision = 5;
     assert_eq!(
         read(Area::Kratos, "7f3a", &value).unwrap().instance,
@@ -127,6 +132,7 @@ fn grpc_naming_format_matches_go() {
     let (key, value) = written(Layout::GrpcNaming, &user());
     assert_eq!(key, "user/10.0.0.3:9000");
     assert_eq!(value, r#"{"Op":0,"Addr":"10.0.0.3:9000","Metadata":null}"#);
+
     let entry = read(Area::Root, "10.0.0.3:9000", &value).unwrap();
     assert_eq!(entry.layout, Layout::GrpcNaming);
     assert_eq!(entry.instance.id, "10.0.0.3:9000");
@@ -134,12 +140,14 @@ fn grpc_naming_format_matches_go() {
         entry.instance.endpoints,
         [Endpoint::at(Scheme::Grpc, "10.0.0.3:9000").unwrap()]
     );
+
     let labelled = r#"{"Op":0,"Addr":"h:1","Metadata":{"zone":"a","n":1}}"#;
     let metadata = read(Area::Root, "x", labelled).unwrap().instance.metadata;
     assert_eq!(
         metadata.into_iter().collect::<Vec<_>>(),
         [("zone".to_owned(), "a".to_owned())]
     );
+
     let deletion = r#"{"Op":1,"Addr":"h:1","Metadata":null}"#;
     assert!(read(Area::Root, "x", deletion).is_err());
 }
@@ -151,9 +159,11 @@ fn copies_are_recognised_and_keep_the_format() {
         let key = EntryKind::Copy.key(layout, "default", &instance, 7);
         (key, EntryKind::Copy.value(layout, "default", &instance))
     };
+
     let native = written(Layout::Native, &instance);
     assert_eq!(copy(Layout::Native), native);
     assert!(!is_copy(native.1.as_bytes()));
+
     for layout in [Layout::Kratos, Layout::GrpcNaming] {
         let (key, value) = copy(layout);
         let (independent_key, independent) = written(layout, &instance);
@@ -167,8 +177,10 @@ fn copies_are_recognised_and_keep_the_format() {
         );
         assert!(is_copy(value.as_bytes()) && !is_copy(independent.as_bytes()));
     }
+
     let go_zero = ("user.rpc/7".to_owned(), "10.0.0.3:9000".to_owned());
     assert_eq!(copy(Layout::GoZero), go_zero);
+
     let mut labelled = user();
     let label = ("copy_of".to_owned(), "x".to_owned());
     labelled.metadata.extend([label]);
@@ -197,6 +209,7 @@ fn plain_value_is_the_first_address() {
         (key.as_str(), value.as_str()),
         ("/services/user/7f3a", "10.0.0.3:8000")
     );
+
     // A value written by hand.
     let entry = read(Area::Plain, "1", "192.168.1.100:8080").unwrap();
     let endpoints: Vec<_> = entry
@@ -252,11 +265,14 @@ fn override_and_settings_formats_are_stable() {
         (instance.enabled, instance.weight, instance.status),
         (false, 10, Status::Draining)
     );
+
     let partial: Override = serde_json::from_str(r#"{"weight":10}"#).unwrap();
     assert_eq!(serde_json::to_string(&partial).unwrap(), r#"{"weight":10}"#);
+
     let text = r#"{"panic_threshold":0.5,"lb":"p2c-ewma","subset":25,"labels":{"v":"2"}}"#;
     let settings: ServiceSettings = serde_json::from_str(text).unwrap();
     assert_eq!(serde_json::to_string(&settings).unwrap(), text);
+
     let name = service("user");
     assert_eq!(
         override_key("default", &name, "7f3a"),

@@ -101,11 +101,13 @@ impl Endpoint {
         let bracketed = host
             .strip_prefix('[')
             .and_then(|host| host.strip_suffix(']'));
+
         // Callers build URIs from endpoints, so everything accepted here must be valid in a URI.
         let is_plain = |text: &str| {
             let mut bytes = text.bytes();
             bytes.all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
         };
+
         let is_valid = match bracketed {
             Some(host) => {
                 let (ip, zone) = host.split_once('%').unwrap_or((host, ""));
@@ -116,6 +118,7 @@ impl Endpoint {
         if !is_valid || host.len() > HOST_BYTES_MAX {
             return Err(bad());
         }
+
         let host = bracketed.unwrap_or(host);
         Ok(Self {
             scheme,
@@ -184,6 +187,7 @@ mod tests {
             let endpoint: Endpoint = text.parse().unwrap();
             assert_eq!(endpoint.to_string(), text);
         }
+
         for bad in [
             "",
             "10.0.0.3:50051",

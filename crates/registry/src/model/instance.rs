@@ -123,6 +123,7 @@ impl Instance {
             epoch,
             revision: _,
         } = self;
+
         *id == other.id
             && *service == other.service
             && *version == other.version
@@ -141,6 +142,7 @@ impl Instance {
     pub(crate) fn check(&self) -> Result<()> {
         service_name::check("service", self.service.as_str())?;
         service_name::check("instance", &self.id)?;
+
         let metadata = self.metadata.iter();
         let metadata_bytes: usize = metadata.map(|(key, value)| key.len() + value.len()).sum();
         let uncallable = self
@@ -164,6 +166,7 @@ impl Instance {
         } else {
             return Ok(());
         };
+
         Err(Error::BadInstance {
             service: self.service.to_string(),
             id: self.id.clone(),
@@ -182,6 +185,7 @@ mod tests {
         let endpoint: Endpoint = "grpc://a:1".parse().unwrap();
         let good = Instance::new(service, "1", vec![endpoint.clone()]);
         assert_eq!(good.check(), Ok(()));
+
         let reason = |change: fn(&mut Instance)| {
             let mut instance = good.clone();
             change(&mut instance);
@@ -194,6 +198,7 @@ mod tests {
             reason(|i| i.endpoints = vec![i.endpoints[0].clone(); 17]),
             "BAD_INSTANCE"
         );
+
         let long = |i: &mut Instance| {
             i.metadata.insert("k".to_owned(), "v".repeat(16 << 10));
         };

@@ -104,6 +104,7 @@ mod tests {
         for good in ["user", "Order.Rpc", "shop/order", "/dev/order.rpc", "订单"] {
             assert_eq!(ServiceName::lenient(good).unwrap().as_str(), good);
         }
+
         for bad in [
             "",
             "/",

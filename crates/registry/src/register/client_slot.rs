@@ -152,10 +152,12 @@ impl SlotTask {
         let Some(free) = (0..u32::MAX).find(|number| !taken.contains(number)) else {
             return Ok(None);
         };
+
         if self.lease == 0 {
             let grant = self.kv.lease_grant(request::grant(TTL_SECS));
             self.lease = with_timeout(grant).await?.id;
         }
+
         let key = format!("{}{free}", self.prefix);
         let put = PutRequest {
             lease: self.lease,
@@ -166,6 +168,7 @@ impl SlotTask {
             success: vec![put.op()],
             failure: Vec::new(),
         };
+
         match with_timeout(self.kv.txn(write)).await {
             Ok(response) if response.succeeded => {
                 let ttl = Duration::from_secs(TTL_SECS.unsigned_abs());

@@ -78,6 +78,7 @@ impl DesiredKeys {
             value: kind.value(*layout, namespace, instance).into(),
             present: layout.can_represent(instance),
         };
+
         // Another process may have the address by now, so these keys are compared like all others.
         let old_address_keys = old_address_keys.iter().map(|key| DesiredKey {
             layout: Layout::GrpcNaming,
@@ -85,6 +86,7 @@ impl DesiredKeys {
             value: Bytes::new(),
             present: false,
         });
+
         let earlier = own_leases.iter().filter(|earlier| **earlier != lease);
         let earlier_lease_keys =
             earlier
@@ -93,6 +95,7 @@ impl DesiredKeys {
                     kind.key(Layout::GoZero, namespace, instance, *earlier)
                         .into()
                 });
+
         Self {
             lease,
             epoch: instance.epoch,
@@ -129,6 +132,7 @@ impl DesiredKeys {
         let unchanged = |(desired, observed): (&DesiredKey, &Option<KeyValueView>)| {
             unchanged(desired, observed)
         };
+
         let op = |(desired, observed): (&DesiredKey, &Option<KeyValueView>)| match observed {
             _ if desired.present => Some(self.put(desired)),
             Some(kv) if self.is_own(desired, kv, own_leases) => {
@@ -279,6 +283,7 @@ mod tests {
             both.compare(&stored(&both, LEASE), &[LEASE]),
             KeyState::InSync
         );
+
         // The key is attached to another lease than desired, so it is rewritten.
         assert_eq!(
             both.compare(&stored(&both, 4), &[LEASE]),
@@ -288,8 +293,10 @@ mod tests {
             both.compare(&vec![None, None], &[LEASE]),
             KeyState::OutOfSync
         );
+
         let mut other = instance();
         other.epoch = Ulid::from_parts(2, 2);
+
         let theirs = stored(&desired_keys(&other, &[Layout::Native, Layout::Plain]), 4);
         let conflict = KeyState::Conflict(ConflictingKey {
             key: "/registry/v1/default/user/1".to_owned(),
@@ -298,6 +305,7 @@ mod tests {
         assert_eq!(both.compare(&theirs, &[LEASE]), conflict);
         // A key on one of our earlier leases was written by this registration.
         assert_eq!(both.compare(&theirs, &[4, LEASE]), KeyState::OutOfSync);
+
         let mut foreign = stored(&both, 4);
         foreign[1].as_mut().unwrap().value = "other:1".into();
         let conflict = KeyState::Conflict(ConflictingKey {
@@ -317,10 +325,12 @@ mod tests {
             desired_keys.compare(&observed, &[LEASE]),
             KeyState::OutOfSync
         );
+
         let write = desired_keys.replace_txn(&observed, &[LEASE]);
         let deletion = request::delete("/services/user/1").op();
         assert_eq!(write.success.len(), 2);
         assert_eq!(write.success[1], deletion);
+
         // A key of another process is left alone.
         let mut foreign = stored(&desired_keys, LEASE);
         let plain = foreign[1].as_mut().unwrap();
@@ -355,17 +365,20 @@ mod tests {
             &[LEASE],
             &old_address_keys,
         );
+
         let mut observed = stored(&desired_keys, LEASE);
         assert_eq!(
             desired_keys.compare(&observed, &[LEASE]),
             KeyState::OutOfSync
         );
+
         let write = desired_keys.replace_txn(&observed, &[LEASE]);
         assert_eq!(
             write.success.last(),
             Some(&request::delete("user/old:1").op())
         );
         assert_eq!(write.compare.len(), 2);
+
         // Another process has the address now.
         observed[1].as_mut().unwrap().lease = 3;
         observed[1].as_mut().unwrap().value = "theirs".into();

@@ -80,6 +80,7 @@ impl Monitor {
             Err(error) => return self.record_failure(&error, now),
         };
         let is_other_cluster = self.cluster_id != 0 && header.cluster_id != self.cluster_id;
+
         let went_back = header.revision < self.revision;
         if is_other_cluster || went_back {
             warn!(
@@ -88,12 +89,14 @@ impl Monitor {
                 "the store was restored or replaced"
             );
         }
+
         if self.is_failing || is_other_cluster || went_back {
             self.status.recoveries += 1;
         }
         if !self.status.readable {
             info!("the store can be read again");
         }
+
         self.status.up = true;
         self.status.readable = true;
         self.is_failing = false;
@@ -143,6 +146,7 @@ pub(crate) async fn monitor(kv: Arc<dyn Kv>, key: Bytes, status: watch::Sender<S
             Instant::now(),
         );
         status.send_if_modified(|known| std::mem::replace(known, monitor.status) != monitor.status);
+
         if monitor.is_failing {
             sleep(backoff.pause(&mut rng)).await;
         } else {
@@ -187,6 +191,7 @@ mod tests {
             monitor.record(response, start + Duration::from_secs(secs));
             (monitor.status.up, monitor.status.readable)
         };
+
         let answer = |code, text: &str| {
             Err(Error::Answer {
                 code,
@@ -196,6 +201,7 @@ mod tests {
         let denied = || answer(Code::PermissionDenied, "etcdserver: permission denied");
         assert_eq!(step(denied(), 1), (true, true));
         assert_eq!(step(denied(), 5), (true, false));
+
         let no_leader = answer(Code::Unavailable, "etcdserver: no leader");
         assert_eq!(step(no_leader, 6), (false, false));
         assert_eq!(step(denied(), 7), (true, false));
@@ -213,6 +219,7 @@ mod tests {
         };
         assert_eq!(step(header(1, 10), 0), (true, 0));
         assert_eq!(step(header(1, 10), 2), (true, 0));
+
         // A short silence is not an outage, but reason enough to verify keys.
         assert_eq!(step(Err(Error::Deadline), 4), (true, 0));
         assert_eq!(step(header(1, 11), 4), (true, 1));

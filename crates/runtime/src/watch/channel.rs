@@ -203,6 +203,7 @@ impl<T> Receiver<T> {
                     return Ok(Ref(value));
                 }
             }
+
             let changed = Changed {
                 channel: &self.channel,
                 seen: &mut self.seen,
@@ -278,6 +279,7 @@ impl<T> Future for Changed<'_, T> {
         let this = &mut *self;
         let channel = this.channel;
         let mut waiters = channel.waiters.lock();
+
         // A sender increments the version before it takes this lock to wake the waiters. So either
         // this future sees the new version, or the sender finds it in the queue.
         let version = channel.version();
@@ -288,6 +290,7 @@ impl<T> Future for Changed<'_, T> {
         if waiters.senders == 0 {
             return Poll::Ready(Err(Closed));
         }
+
         let before = this.enqueue(&mut waiters, cx.waker().clone());
         drop(waiters);
         drop(before);

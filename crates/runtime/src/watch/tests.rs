@@ -90,6 +90,7 @@ fn last_change_is_seen_before_the_error() {
         Poll::Ready(Ok(()))
     );
     assert!(poll(&mut receiver.changed(), Waker::noop()).is_pending());
+
     let log = WakeLog::default();
     let mut wait = receiver.changed();
     assert!(poll(&mut wait, &log.waker(1)).is_pending());
@@ -139,6 +140,7 @@ fn wait_for_skips_other_values() {
         assert_eq!(*value, 3);
     }
     drop(sender);
+
     let mut again = std::pin::pin!(receiver.wait_for(|value| *value == 3));
     let Poll::Ready(found) = poll(&mut again, Waker::noop()) else {
         panic!("the value is still there");
@@ -160,6 +162,7 @@ fn wait_for_fails_when_all_senders_are_dropped() {
 #[test]
 fn no_change_is_lost_between_threads() {
     const CHANGES: u64 = 20_000;
+
     let (sender, receiver) = channel(0);
     std::thread::scope(|scope| {
         for _ in 0..3 {

@@ -43,6 +43,7 @@ impl<'a> Recorder<'a> {
             .then(|| self.server.identify(self.caller));
         let identified = identified.and_then(Result::ok);
         let identity = self.identity.as_ref().or(identified.as_ref());
+
         let client = self.caller.client.as_deref();
         // A certificate is verified also while authentication is disabled.
         let certificate = client.and_then(|client| client.certificate.as_deref());
@@ -54,6 +55,7 @@ impl<'a> Recorder<'a> {
             _ if self.is_internal() => ("", "internal"),
             _ => ("", "none"),
         };
+
         let mut record = record;
         record.time = now().into();
         record.member = self.server.config.name.as_str().into();

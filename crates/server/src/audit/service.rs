@@ -50,6 +50,7 @@ impl Server {
             let text = format!("a report has at most {REPORT_RECORDS_MAX} records");
             return Err(Status::invalid_argument(text));
         }
+
         for record in decode::<Vec<Record<'_>>>(json)? {
             recorder.append(Record {
                 reported: true,
@@ -68,6 +69,7 @@ impl Server {
             range_end: Bytes::from_static(b"\0"),
             ..pb::RangeRequest::default()
         };
+
         // `authorize` would record a refusal as one for every key.
         let identity = self.authorize(caller, Operation::Inspect).await;
         let operation = Operation::Range(&all_keys);
@@ -80,10 +82,12 @@ impl Server {
             .inspect_err(|refusal| {
                 self.audit_refusal(caller, "audit-search", (&[], &[]), refusal)
             })?;
+
         if query.limit > RECORDS_MAX {
             let text = format!("a search returns at most {RECORDS_MAX} records");
             return Err(Status::invalid_argument(text));
         }
+
         let members = self.reader.members();
         // A member without a name has never served a client.
         let started = members.present.values().filter(|it| !it.name.is_empty());
@@ -92,6 +96,7 @@ impl Server {
         for found in join_all(searches).await {
             all.merge(found, query.limit);
         }
+
         for id in members.removed.iter().map(|id| format!("{id:x}")) {
             if !all.writers.contains(&id) {
                 let text = "its records are missing: it was removed from the cluster";
@@ -109,6 +114,7 @@ impl Server {
             let call = (self.node).call_member(member.id, SEARCH, encode(query), MEMBER_TIMEOUT);
             call.await.and_then(|json| decode(&json).map_err(refused))
         };
+
         found.unwrap_or_else(|error| {
             let reason = match error {
                 NetError::Refused(text) if text.starts_with("unknown method") => {

@@ -36,6 +36,7 @@ impl Audit {
             }
             return Ok(None);
         };
+
         let options = LogOptions {
             dir: config.dir.clone(),
             bytes_max: config.bytes_max.max(AuditConfig::BYTES_MIN),
@@ -43,6 +44,7 @@ impl Audit {
             lost_records: metrics.audit_records_lost.clone(),
         };
         let log = Log::open(options).map_err(failure_at(&config.dir))?;
+
         let dir = config.dir.canonicalize().map_err(failure_at(&config.dir))?;
         let dir = dir.as_os_str().as_encoded_bytes();
         let was_on = fs::read(&marker).is_ok_and(|last| last == dir);

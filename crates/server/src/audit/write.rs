@@ -86,6 +86,7 @@ impl<'a> AuditedWrite<'a> {
         if let Err(error) = &applied.result {
             return self.record_attempt(&to_status(error.clone()));
         }
+
         let is_revoke = matches!(self.request, Request::LeaseRevoke(_));
         // A draining instance updates one of its keys, and deletes those of other layouts.
         let (mut has_leased_put, mut only_puts) = (false, true);
@@ -93,6 +94,7 @@ impl<'a> AuditedWrite<'a> {
             has_leased_put |= lease != 0;
             only_puts &= kind == EventType::Put;
         }
+
         let mut keys = applied.changed_keys().map(|(kind, key, lease)| KeyWrite {
             kind,
             key,
@@ -102,12 +104,14 @@ impl<'a> AuditedWrite<'a> {
                 EventType::Delete => is_revoke || has_leased_put,
             },
         });
+
         let base = Record {
             revision: Some(applied.revision),
             ..Record::default()
         };
         self.record_keys(&mut keys, &base);
         self.record_other(None);
+
         let log = &self.recorder.audit.log;
         match self.request {
             // The thread of consensus, which revokes expired leases, never waits for this disk.
@@ -125,6 +129,7 @@ impl<'a> AuditedWrite<'a> {
             range_end: &[],
             is_leased: true,
         }));
+
         match &self.request {
             Request::Put(put) => keys.push(put.into()),
             Request::DeleteRange(delete) => keys.push(delete.into()),
@@ -146,6 +151,7 @@ impl<'a> AuditedWrite<'a> {
             (Request::LeaseRevoke(lease), false) => format!("lease {:016x} revoked", lease.id),
             _ => String::new(),
         };
+
         let append = |write: &KeyWrite<'_>, detail: &str| {
             let action = match write.kind {
                 EventType::Put => "put",
@@ -162,6 +168,7 @@ impl<'a> AuditedWrite<'a> {
                 ..Record::default()
             });
         };
+
         let keys = keys.filter(|write| {
             base.result == Outcome::Refused || !self.is_routine(write, base.revision)
         });
@@ -173,6 +180,7 @@ impl<'a> AuditedWrite<'a> {
                 false => others.push(write.key),
             }
         }
+
         if let Some((first, last)) = others.iter().min().zip(others.iter().max()) {
             let range = KeyWrite {
                 kind: EventType::Delete,
@@ -235,6 +243,7 @@ impl<'a> AuditedWrite<'a> {
             Request::Auth(change) => describe_auth(change),
             _ => None,
         };
+
         if let Some((action, target, detail)) = described {
             self.recorder.append(Record {
                 action: action.into(),
@@ -292,6 +301,7 @@ fn add_writes<'a>(txn: &'a pb::TxnRequest, writes: &mut Vec<KeyWrite<'a>>) {
 /// The action, the target and the detail. The actions are the names of the RPCs.
 fn describe_auth(change: &AuthChange) -> Option<(&'static str, String, String)> {
     use AuthChange::*;
+
     let range = |key: &[u8], end: &[u8]| match end {
         [] => key_text(key).into_owned(),
         _ => format!("{} up to {}", key_text(key), key_text(end)),

@@ -89,6 +89,7 @@ impl Server {
         if let Some(identity) = self.tokens.get(&digest, now) {
             return Some(identity);
         }
+
         let (identity, lifetime) = match &self.options.auth.tokens {
             TokenKind::Simple => {
                 let id = simple_token::id(token).filter(|id| id.expires_at >= clock.unix_secs())?;

@@ -43,6 +43,7 @@ async fn enable(server: &Server, password: Option<String>) -> Result<(), Status>
             "the data is being moved to another cluster",
         ));
     }
+
     let mut changes = Vec::new();
     if auth.roles_of(ROOT).is_err() {
         let password_hash = match password {
@@ -54,11 +55,13 @@ async fn enable(server: &Server, password: Option<String>) -> Result<(), Status>
             password_hash,
         });
     }
+
     changes.push(AuthChange::GrantRole {
         user: ROOT.to_owned(),
         role: ROOT.to_owned(),
     });
     changes.push(AuthChange::Enable);
+
     for change in changes {
         server.change_auth(&Caller::MEMBER, change).await?;
     }

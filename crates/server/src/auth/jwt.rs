@@ -52,6 +52,7 @@ impl Jwt {
                 return Err(format!("the option {name} is given twice"));
             }
         }
+
         let value = |name| values.get(name).copied().filter(|value| !value.is_empty());
         let algorithm = value("sign-method").ok_or("the option sign-method is missing")?;
         let ttl = match value("ttl") {
@@ -61,6 +62,7 @@ impl Jwt {
                 .filter(|ttl| ttl.as_secs() > 0)
                 .ok_or_else(|| format!("ttl={text} is not a duration of at least 1s"))?,
         };
+
         Ok(Self {
             algorithm: algorithm.to_owned(),
             ttl,
@@ -101,6 +103,7 @@ impl Jwt {
         {
             return None;
         }
+
         let decode = |part| serde_json::from_slice::<Value>(&BASE64.decode(part).ok()?).ok();
         let (header, claims) = message.split_once('.')?;
         let (header, claims) = (decode(header)?, decode(claims)?);
@@ -110,6 +113,7 @@ impl Jwt {
             None => default,
         };
         let (not_before, expires) = (number("nbf", Some(0))?, number("exp", Some(u64::MAX))?);
+
         let login = AuthInfo {
             user: claims.get("username")?.as_str()?.into(),
             auth_revision: number("revision", None)?,
@@ -171,6 +175,7 @@ mod tests {
                     assert_eq!(jwt.verify(token.as_bytes(), 109), valid, "{algorithm}");
                     assert_eq!(jwt.verify(token.as_bytes(), 110), None, "{algorithm}");
                 }
+
                 let refusal = verifier.sign(&login(), 100).unwrap_err();
                 assert_eq!(
                     refusal.message(),
@@ -193,11 +198,13 @@ mod tests {
             )
             .unwrap()
         };
+
         let (alice, root) = (sign(&verifier, "alice"), sign(&verifier, "root"));
         let (root_message, alice_signature) = (
             root.rsplit_once('.').unwrap().0,
             alice.rsplit_once('.').unwrap().1,
         );
+
         let unsigned_header = BASE64.encode(r#"{"alg":"none"}"#);
         let root_claims = root_message.split_once('.').unwrap().1;
         for forged in [
@@ -223,6 +230,7 @@ mod tests {
         };
         assert!(is_valid("HS512", json!({"username": "a", "revision": 1.0})));
         assert!(!is_valid("HS256", json!({"username": "a", "revision": 1})));
+
         for claims in [
             json!([]),
             json!({"username": "a"}),
@@ -248,6 +256,7 @@ mod tests {
             std::fs::write(&path, format!("\u{feff}{text}")).unwrap();
             path.display().to_string()
         });
+
         let token = jwt("ES256", &public, &private)
             .unwrap()
             .sign(&login(), 0)

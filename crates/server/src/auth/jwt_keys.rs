@@ -29,6 +29,7 @@ impl Keys {
         if !algorithm.is_hmac() {
             return Self::read_pair(algorithm, public, private);
         }
+
         let path = private
             .ok_or_else(|| format!("{algorithm} needs priv-key, the file with the secret"))?;
         // As in etcd, the secret is all bytes of the file, including a final line break.
@@ -55,6 +56,7 @@ impl Keys {
             let key = catena_tls::read_key(Path::new(path)).map_err(|error| error.to_string())?;
             SigningKey::new(algorithm, key.secret_der()).ok_or_else(|| unfit(path, "private"))
         };
+
         let read_public = |path: &str| {
             let pem = catena_text::read_file(path)
                 .map_err(|error| format!("cannot read {path}: {error}"))?;
@@ -62,6 +64,7 @@ impl Keys {
                 .filter(|key| key.bytes().len() >= bytes_min)
                 .ok_or_else(|| unfit(path, "public"))
         };
+
         let signing = private.map(read_private).transpose()?;
         let derived = signing.as_ref().map(SigningKey::verifying_key);
         let verifying = match (public.map(read_public).transpose()?, derived) {

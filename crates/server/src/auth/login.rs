@@ -28,6 +28,7 @@ impl Server {
         };
         let hash = known.clone().unwrap_or_default();
         let is_right = self.verify_password(password, hash.clone()).await?;
+
         // The token gets the newest revision, so the password must still be the one that was checked.
         let auth = self.reader.auth();
         if !is_right || auth.password_hash(user) != Ok(&hash[..]) {
@@ -38,6 +39,7 @@ impl Server {
             );
             return Err(errors::AUTH_FAILED.into());
         }
+
         Ok(AuthInfo {
             user: user.into(),
             auth_revision: auth.revision(),

@@ -263,6 +263,7 @@ mod tests {
             ),
             (HEADERS, vec![0x44, 0x7f]),
         ];
+
         for (kind, payload) in unchanged {
             assert_eq!(replaced(kind, 4, &payload), payload);
         }

@@ -71,6 +71,7 @@ impl ClientThread {
             .enable_all()
             .build()?;
         let handle = runtime.handle().clone();
+
         thread::Builder::new()
             .name("clients".to_owned())
             .spawn(move || {

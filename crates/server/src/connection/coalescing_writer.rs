@@ -178,6 +178,7 @@ mod tests {
                 write_limit,
                 writes: 0,
             });
+
             let mut expected = Vec::new();
             for (number, length) in [1, 9000, 300, BUFFER_BYTES_MAX, 3, 40_000]
                 .iter()
@@ -191,6 +192,7 @@ mod tests {
                     assert_eq!(writer.stream.received, expected);
                 }
             }
+
             writer.shutdown().await.unwrap();
             assert!(
                 writer.stream.received == expected,
@@ -211,6 +213,7 @@ mod tests {
             writer.write_all(&[1; 100]).await.unwrap();
         }
         assert_eq!(writer.stream.writes, 0);
+
         writer.flush().await.unwrap();
         assert_eq!(writer.stream.writes, 1);
         writer.write_all(&[1; 9]).await.unwrap();

@@ -117,6 +117,7 @@ impl<S> FloodGuard<S> {
             };
             return Err(self.reject(RejectReason::Handshake, why));
         }
+
         let count = process_frames(&mut self.parser, &mut self.authority, bytes);
         if self.parser.is_protocol_known() {
             self.handshake_timeout = None;
@@ -307,6 +308,7 @@ mod tests {
             frame(8, 0, 4),
         ]
         .concat();
+
         let (mut parser, mut authority) = Default::default();
         assert_eq!(process_frames(&mut parser, &mut authority, &mut stream), 4);
     }

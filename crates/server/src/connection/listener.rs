@@ -156,9 +156,11 @@ impl Listener {
                     continue;
                 }
             };
+
             if let Some(permit) = limit.try_acquire(connection.address()) {
                 return (connection, permit);
             }
+
             server.metrics.count_rejection(RejectReason::Connection);
             let remote_addr = connection.peer();
             tracing::warn!(

@@ -94,6 +94,7 @@ impl ConnectionInfo {
                 .as_ref()
                 .map(|names| names.common_name.clone()),
         });
+
         let certificate = opened.client.as_ref().map(|names| ClientCertificate {
             common_name: names.common_name.as_str().into(),
         });
@@ -194,6 +195,7 @@ pub(crate) async fn serve_clients(
             Some(_ended) = connections.join_next() => continue,
             accepted = listener.accept_within_limit(&server, &limit) => accepted,
         };
+
         let thread = threads.least_loaded();
         let served = serve_on_thread(
             thread.clone(),
@@ -205,6 +207,7 @@ pub(crate) async fn serve_clients(
         );
         connections.spawn_on(served, thread.handle());
     }
+
     drop(listener);
     let drained = tokio::time::timeout(DRAIN_TIMEOUT, async {
         while connections.join_next().await.is_some() {}
@@ -239,6 +242,7 @@ fn serve_on_thread(
             () = server.stopping.cancelled() => None,
         };
         let Some(opened) = opened else { return };
+
         let info = ConnectionInfo::of(&opened, &peer, &server);
         let stream = FloodGuard::new(opened.stream, server.clone(), peer, permit);
         let served = serve_connection(stream, info, handlers, server);
@@ -258,6 +262,7 @@ async fn serve_connection(
         interval: server.config.keepalive_interval,
         timeout: server.config.keepalive_timeout,
     };
+
     let is_http2 = tokio::select! {
         detected = stream.detect_http2() => detected,
         () = server.stopping.cancelled() => return,
@@ -271,11 +276,13 @@ async fn serve_connection(
                     () = server.stopping.cancelled() => return,
                 }
             }
+
             let call = |mut request, stream| {
                 let is_grpc = info.is_grpc(&request);
                 info.extend(&mut request, is_grpc);
                 handlers.clone().call(request, is_grpc, stream)
             };
+
             let (settings, stopping) = (http2_settings(&server.config), server.stopping.clone());
             http2::serve(
                 CoalescingWriter::new(stream),
@@ -292,6 +299,7 @@ async fn serve_connection(
             .map_err(Into::into),
         Err(error) => Err(error.into()),
     };
+
     if let Err(error) = ended {
         tracing::debug!(error, "connection ended");
     }
@@ -313,6 +321,7 @@ async fn serve_http1(
         .header_read_timeout(HEADER_TIMEOUT)
         .serve_connection(TokioIo::new(stream), route)
         .with_upgrades();
+
     tokio::select! {
         ended = &mut connection => return ended,
         () = stopping.cancelled() => Pin::new(&mut connection).graceful_shutdown(),
@@ -370,6 +379,7 @@ fn serve_peer_port(
         let accepted = listener.accept_within_limit(server, limit).await;
         Some((accepted, state))
     });
+
     let handshakes = accepted.map(move |(connection, permit): (Connection, _)| {
         let (security, server) = (security.clone(), server.clone());
         async move {
@@ -380,6 +390,7 @@ fn serve_peer_port(
             Some(Ok(guard))
         }
     });
+
     // `limit` bounds the number of handshakes.
     let incoming = handshakes.buffer_unordered(usize::MAX).filter_map(ready);
     Box::pin(transport.serve(incoming, node))
@@ -431,11 +442,13 @@ mod tests {
             interval: Duration::ZERO,
             timeout: Duration::ZERO,
         };
+
         let call = |request: Request<Incoming>, stream: SendResponse<Bytes>| async move {
             let _open = (request, stream);
             std::future::pending::<()>().await;
         };
         let served = http2::serve(ours, &settings, keepalive, CancellationToken::new(), call);
+
         let client = async {
             let greeting = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
             theirs.write_all(&greeting).await.unwrap();
@@ -446,6 +459,7 @@ mod tests {
             theirs.write_all(&rest).await.unwrap();
             read_until(&mut theirs, PING).await;
         };
+
         tokio::select! {
             () = client => {}
             ended = served => panic!("the connection was closed: {ended:?}"),

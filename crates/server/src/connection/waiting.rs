@@ -29,6 +29,7 @@ pub(crate) async fn serve_while_waiting(port: Port, member: WaitingMember) {
         if connections.len() == CONNECTIONS_MAX {
             connections.join_next().await;
         }
+
         match port.listener.accept().await {
             Ok(connection) => {
                 let served = serve(connection, port.security.clone(), member.clone());

@@ -173,11 +173,13 @@ mod tests {
     #[test]
     fn calls_woken_by_another_thread_run_together() {
         const CALLS: usize = 20;
+
         let runtime = runtime::Builder::new_current_thread().build().unwrap();
         let local = LocalSet::new();
         let (senders, receivers): (Vec<_>, Vec<_>) = (0..CALLS).map(|_| oneshot::channel()).unzip();
         let ran = Arc::new(AtomicUsize::new(0));
         local.spawn_local(flush_wakes());
+
         let calls = receivers.into_iter().map(|receiver| {
             let ran = ran.clone();
             local.spawn_local(async move {
@@ -185,12 +187,14 @@ mod tests {
                 ran.fetch_add(1, Ordering::Relaxed)
             })
         });
+
         let calls: Vec<_> = calls.collect();
         let seen = local.block_on(&runtime, async {
             // Let all calls reach their await.
             for _ in 0..3 {
                 tokio::task::yield_now().await;
             }
+
             let wake = std::thread::spawn(|| senders.into_iter().for_each(|s| s.send(()).unwrap()));
             wake.join().unwrap();
             assert_eq!(
@@ -198,6 +202,7 @@ mod tests {
                 0,
                 "no call runs before this thread yields"
             );
+
             let first = calls.into_iter().next().unwrap().await.unwrap();
             (first, ran.load(Ordering::Relaxed))
         });

@@ -45,6 +45,7 @@ pub(super) fn rebuild(server: &Server, command: Option<&str>) -> String {
         true => ("URLS".to_owned(), ", with the client URLs of the others"),
         false => (urls.join(","), ""),
     };
+
     let certificates = match urls.iter().any(|url| url.starts_with("https:")) {
         true => "; for TLS, add --cacert, --cert and --key",
         false => "",
@@ -56,6 +57,7 @@ pub(super) fn rebuild(server: &Server, command: Option<&str>) -> String {
         }
         false => "",
     };
+
     match command {
         _ if others.is_empty() => "there is no other member: restore a snapshot".to_owned(),
         Some(command) => format!(

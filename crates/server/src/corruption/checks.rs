@@ -31,6 +31,7 @@ pub(crate) fn spawn(server: &Arc<Server>, config: &RecoveryConfig) -> Vec<Task> 
         let check = check_periodically(server.clone(), interval);
         tasks.push(server.spawn("corruption-check", check));
     }
+
     if config.self_check {
         tasks.push(server.spawn("self-check", super::self_check::run(server.clone())));
     }
@@ -53,9 +54,11 @@ pub(crate) async fn initial_check(
     let Some(question) = question.flatten() else {
         return Ok(());
     };
+
     let own = server.node.member_id();
     let local_member_id = format!("{own:x}");
     tracing::info!(local_member_id, "starting initial corruption check");
+
     let answers = fingerprint::collect(server, question, server.config.request_timeout()).await;
     let next = match judge(server, question, &answers) {
         Verdict::Corrupt(ids) if ids.contains(&own) => {
@@ -70,6 +73,7 @@ pub(crate) async fn initial_check(
             return Ok(());
         }
     };
+
     Err(StartError::DataDir {
         path: server.config.data_dir.clone(),
         what: format!("{local_member_id} found data inconsistency with peers: {next}"),
@@ -133,16 +137,19 @@ async fn check(server: &Server, question: Question) -> usize {
         Verdict::Undecided => vec![UNKNOWN_MEMBER],
     };
     let is_known = !corrupt.contains(&UNKNOWN_MEMBER);
+
     // No alarm with id 0 is needed if a member that answered already has an alarm.
     let alarms = server.reader.alarms();
     if !is_known && answers.keys().any(|id| alarms.contains(&alarm_of(*id))) {
         return answers.len();
     }
+
     for id in corrupt {
         if !set_alarm(server, id, true).await {
             return 0;
         }
     }
+
     if is_known && answers.len() == members.present.len() {
         set_alarm(server, UNKNOWN_MEMBER, false).await;
     }
@@ -155,12 +162,14 @@ pub(super) fn judge(server: &Server, question: Question, answers: &Fingerprints)
     let members = server.reader.members();
     let mut answers = answers.clone();
     answers.retain(|id, _| members.present.contains_key(id));
+
     let verdict = Verdict::of(&answers, &members);
     let next = match &verdict {
         Verdict::Consistent => return verdict,
         Verdict::Corrupt(ids) => advice::see_logs_of(ids, &members),
         Verdict::Undecided => advice::UNDECIDED.to_owned(),
     };
+
     tracing::error!(
         revision = question.revision,
         compact_revision = question.compact_revision,
@@ -177,6 +186,7 @@ async fn set_alarm(server: &Server, id: u64, is_active: bool) -> bool {
     if server.reader.alarms().contains(&alarm) == is_active {
         return true;
     }
+
     let action = match is_active {
         true => AlarmAction::Activate,
         false => AlarmAction::Deactivate,
@@ -186,6 +196,7 @@ async fn set_alarm(server: &Server, id: u64, is_active: bool) -> bool {
         member_id: id,
         alarm: alarm.alarm,
     });
+
     let proposed = server.propose(request).await;
     if let Err(error) = &proposed {
         tracing::warn!(

@@ -96,8 +96,10 @@ async fn answer(
         let found = hashes.find(|hash| (hash.hash_revision, hash.compact_revision) == wanted);
         return found.map(|hash| Fingerprint::Hash(hash.hash));
     };
+
     let applied = reader.wait_applied(index);
     server.with_timeout(server.config.election, applied).await?;
+
     let own = Question::current(&reader)?;
     if own.revision < question.revision
         || (own.index == question.index && own.revision != question.revision)
@@ -107,6 +109,7 @@ async fn answer(
     if own.compact_revision != question.compact_revision {
         return None;
     }
+
     let hashed = server.run_blocking("corruption check", move || {
         let _until_it_ends = permit;
         hash(&reader, question)

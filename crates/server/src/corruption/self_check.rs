@@ -68,6 +68,7 @@ async fn check(server: &Server) -> Verdict {
     else {
         return Verdict::Consistent;
     };
+
     let answers = fingerprint::collect(server, question, HASH_TIMEOUT).await;
     let verdict = judge(server, question, &answers);
     if let Verdict::Corrupt(ids) = &verdict {

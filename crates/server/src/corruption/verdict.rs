@@ -21,6 +21,7 @@ impl Verdict {
         if answers.values().min() == answers.values().max() {
             return Self::Consistent;
         }
+
         let voters = || members.present.values().filter(|member| !member.is_learner);
         let has_majority = |answer: &&Fingerprint| {
             let agreeing = voters().filter(|voter| answers.get(&voter.id) == Some(*answer));
@@ -53,6 +54,7 @@ mod tests {
             present: (1..=4).map(|id| (id, member(id))).collect(),
             ..Members::default()
         };
+
         let (a, b, c) = (Some(Hash(1)), Some(Hash(2)), Some(Hash(3)));
         let other = Some(OtherRevision);
         for (answers, verdict) in [

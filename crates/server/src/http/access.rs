@@ -33,6 +33,7 @@ pub(super) async fn control(
             format!("the host {host:?} is not allowed: add it to --host-whitelist, or use TLS\n");
         return plain_text(StatusCode::MISDIRECTED_REQUEST, text);
     }
+
     let origin = request.headers().get(header::ORIGIN);
     let allowed_origin = match config.allowed_origins.is_empty() {
         true => Some(HeaderValue::from_static("*")),
@@ -40,12 +41,14 @@ pub(super) async fn control(
             .filter(|origin| is_listed(&config.allowed_origins, text(origin)))
             .cloned(),
     };
+
     // CORS only hides responses. Browsers still send a POST with plain text and open a WebSocket
     // for any page, so etcd's behaviour would let every page write.
     let is_allowed = match config.allowed_origins.is_empty() {
         true => config.allows_any_page,
         false => allowed_origin.is_some(),
     };
+
     // After DNS rebinding, a page has the same origin as the member. That needs a domain name.
     let is_own_host = is_over_tls
         || !config.allowed_hosts.is_empty()
@@ -61,6 +64,7 @@ pub(super) async fn control(
         }
         _ => next.run(request).await,
     };
+
     if let Some(origin) = allowed_origin {
         add_cors_headers(response.headers_mut(), origin);
     }

@@ -22,6 +22,7 @@ pub(super) fn routes(server: &Arc<Server>, services: &Services) -> Router {
     if !server.options.http.json_gateway {
         return Router::new();
     }
+
     let limits = Limits {
         // Base64 makes values a third larger. The rest is room for names and white space.
         json_bytes_max: config.receive_bytes_max().saturating_mul(2),
@@ -31,6 +32,7 @@ pub(super) fn routes(server: &Arc<Server>, services: &Services) -> Router {
             max => max as usize,
         },
     };
+
     let backend = LocalServices {
         server: server.clone(),
         services: Arc::new(services.clone()),

@@ -20,6 +20,7 @@ pub(super) async fn answer(
     if method != Method::GET {
         return method_not_allowed();
     }
+
     let serializable = query_values(&query, "serializable").contains(&"true");
     let excluded = query_values(&query, "exclude");
     let plain = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
@@ -45,9 +46,11 @@ async fn check(server: &Server, excluded: &[&str], serializable: bool) -> Result
             return Err(format!("ALARM {kind}"));
         }
     }
+
     if !serializable && server.leader().is_none() {
         return Err("RAFT NO LEADER".to_owned());
     }
+
     // Liveness probes use `serializable`, and a restart repairs neither a disk nor a quorum.
     if !serializable {
         server
@@ -57,6 +60,7 @@ async fn check(server: &Server, excluded: &[&str], serializable: bool) -> Result
             return Err("RAFT NO PROGRESS".to_owned());
         }
     }
+
     let read = server.probe_read(serializable).await;
     read.map_err(|error| format!("RANGE ERROR:{error}"))
 }

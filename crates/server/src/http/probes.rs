@@ -68,6 +68,7 @@ pub(super) fn routes(probe: &'static Probe) -> Router<Arc<Server>> {
         let chosen: Vec<Check> = chosen.copied().collect();
         answer(probe, method, &query, &server, &chosen).await
     };
+
     let one = move |method: Method,
                     Path(name): Path<String>,
                     query: RawQuery,
@@ -77,6 +78,7 @@ pub(super) fn routes(probe: &'static Probe) -> Router<Arc<Server>> {
             None => not_found(),
         }
     };
+
     Router::new()
         .route(probe.path, any(all))
         .route(&format!("{}/{{check}}", probe.path), any(one))
@@ -92,12 +94,14 @@ async fn answer(
     if method != Method::GET {
         return method_not_allowed();
     }
+
     let (mut report, mut healthy) = (String::new(), true);
     for check in checks {
         let result = check.run(server).await;
         server
             .metrics
             .count_check(probe.name, check.name(), result.is_ok());
+
         match result {
             // etcd has no such check, and the report of a healthy member is the same as in etcd.
             Ok(()) if *check == Check::Disk => {}
@@ -108,10 +112,12 @@ async fn answer(
             }
         }
     }
+
     if !healthy {
         tracing::warn!(probe = probe.name, report, "Health check error");
         return plain_text(StatusCode::SERVICE_UNAVAILABLE, report);
     }
+
     if !has_query_key(query, "verbose") {
         report.clear();
     }

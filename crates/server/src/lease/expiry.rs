@@ -32,6 +32,7 @@ pub(crate) async fn run(server: Arc<Server>) {
                 promote(&server, &mut feed).await;
             }
         }
+
         tokio::select! {
             // The timer must not starve when changes arrive continuously.
             biased;
@@ -68,10 +69,13 @@ async fn promote(server: &Server, feed: &mut LeaseFeed) {
     if server.node.ensure_linearizable().await.is_err() {
         return;
     }
+
     // These changes are already included in the list that is read next.
     while feed.try_next().is_some() {}
+
     let now = server.runtime.clock.now();
     let leases = server.reader.leases();
+
     // A former leader that is cut off may still acknowledge renewals, for up to its leader lease.
     let extension = server.config.election.max(LEADER_LEASE_MAX);
     server.lessor.promote(term, now, extension, &leases);
@@ -102,15 +106,18 @@ async fn check_leases(server: &Server) {
     let Some(term) = server.lessor.term() else {
         return;
     };
+
     // The holders may be renewing their leases at followers that cannot reach this member.
     if server.node.may_be_unreachable() {
         return;
     }
+
     let now = server.runtime.clock.now();
     let expired = server.lessor.expired(now, REVOKES_MAX);
     if !expired.is_empty() {
         revoke(server, term, &expired).await;
     }
+
     let now = server.runtime.clock.now();
     let until = now + server.config.request_timeout();
     let checkpoints = server.lessor.due_checkpoints(now, until, CHECKPOINTS_MAX);
@@ -129,6 +136,7 @@ async fn revoke(server: &Server, term: u64, expired: &[i64]) {
         server.own_command(Request::LeaseRevoke(request))
     };
     let commands: Vec<Command> = expired.iter().map(revoke).collect();
+
     let audit = |command: &Command| AuditedWrite::begin_expiry(server, &command.request);
     let audited: Vec<_> = commands.iter().filter_map(audit).collect();
     match server.node.propose_as_leader(term, &commands).await {

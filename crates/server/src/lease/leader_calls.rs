@@ -83,6 +83,7 @@ impl Server {
                             .await
                     }
                 };
+
                 match answer {
                     Err(LeaderCallError::NotLeader | LeaderCallError::LeaderChanged) => {
                         self.runtime.clock.sleep(RETRY_INTERVAL).await
@@ -91,6 +92,7 @@ impl Server {
                 }
             }
         });
+
         match result.await {
             Some(Ok(answer)) => Ok(answer),
             Some(Err(LeaderCallError::Unconfirmed)) => Err(errors::NOT_PRIMARY_LESSOR.into()),
@@ -117,6 +119,7 @@ impl Server {
             answer = self.node.call_leader(method, body, timeout) => answer,
             _ = other => return Err(LeaderCallError::NotLeader),
         };
+
         // A failed call counts as `NotLeader`, so that it is retried. Both methods are idempotent.
         let answer = answer.map_err(|_| LeaderCallError::NotLeader)?;
         match codec::decode(&answer) {
@@ -129,11 +132,13 @@ impl Server {
     async fn renew_locally(&self, ids: &[i64]) -> Result<Ttls, LeaderCallError> {
         let term = self.confirm_leadership().await?;
         self.clear_checkpoints(term, ids).await?;
+
         let began = self.runtime.clock.now();
         let mut ttls = Vec::with_capacity(ids.len());
         for &id in ids {
             ttls.push(self.renew_one(term, id).await?);
         }
+
         // A lease that is being revoked delays the answer to all. Clients count each TTL from the
         // answer on, so the other leases are renewed again.
         if self.runtime.clock.now().saturating_sub(began) >= PENDING_RETRY_INTERVAL {
@@ -163,6 +168,7 @@ impl Server {
             if !self.reader.has_lease(id) && !self.lease_exists(id).await? {
                 return Ok(0);
             }
+
             match self.lessor.renew(self.runtime.clock.now(), id) {
                 Renewal::Renewed(ttl) => {
                     self.metrics.leases_renewed.inc();
@@ -225,6 +231,7 @@ impl Server {
                 | catena_raft::LinearizableReadError::NoLeader
                 | catena_raft::LinearizableReadError::Stopped => LeaderCallError::Unconfirmed,
             })?;
+
         // The expiry task of a new leader starts after the entries of earlier leaders are applied.
         if self.lessor.term() == Some(term) {
             Ok(term)

@@ -153,6 +153,7 @@ impl Lessor {
             checkpoint_checks: BTreeSet::new(),
             expired_until: Duration::ZERO,
         };
+
         for (lease, remaining) in spread(leases) {
             let ttl = secs(lease.ttl_secs);
             primary.insert(
@@ -187,6 +188,7 @@ impl Lessor {
         let Some(primary) = guard.as_mut() else {
             return;
         };
+
         match change {
             LeaseChange::Granted { id, ttl_secs } => {
                 primary.add_if_missing(id, secs(ttl_secs), now)
@@ -211,6 +213,7 @@ impl Lessor {
         let Some(primary) = guard.as_mut() else {
             return;
         };
+
         let present: HashMap<i64, &LeaseView> = leases.iter().map(|l| (l.id, l)).collect();
         let gone: Vec<i64> = primary
             .timers
@@ -221,6 +224,7 @@ impl Lessor {
         for id in gone {
             primary.remove(id);
         }
+
         for lease in leases {
             primary.add_if_missing(lease.id, secs(lease.ttl_secs), now);
             if let Some(timer) = primary.timers.get_mut(&lease.id) {
@@ -255,11 +259,13 @@ impl Lessor {
         let Some(primary) = guard.as_mut() else {
             return Renewal::NotPrimary;
         };
+
         // The caller may have read the clock before the last check for expired leases.
         let now = now.max(primary.expired_until);
         let Some(timer) = primary.timers.get_mut(&id) else {
             return Renewal::Unknown;
         };
+
         match timer.checkpoint {
             _ if timer.deadline <= now => Renewal::Expired,
             CheckpointState::Pending { until } if until > now => Renewal::CheckpointPending,

@@ -32,6 +32,7 @@ pub(super) fn spread(leases: &[LeaseView]) -> Vec<(&LeaseView, Duration)> {
         return leases;
     }
     leases.sort_by_key(|&(lease, remaining)| (remaining, lease.id));
+
     let second = Duration::from_secs(1);
     let (mut base, mut end, mut count) = (Duration::ZERO, Duration::ZERO, 0);
     for (_, remaining) in &mut leases {

@@ -124,10 +124,12 @@ fn checkpoint_that_is_written_while_another_is_cleared_is_cleared_too() {
     let first = lessor.checkpointed(now, &[1]);
     let checkpoints = lessor.due_checkpoints(now, after(12.0), 9);
     assert_eq!(checkpoints.len(), 1);
+
     lessor.checkpoints_cleared(&first);
     assert_eq!(lessor.renew(now, 1), Renewal::CheckpointPending);
     lessor.checkpoints_stored(&checkpoints);
     lessor.checkpoints_cleared(&first);
+
     let cleared = LeaseChange::Checkpointed {
         id: 1,
         remaining_ttl_secs: 0,
@@ -190,6 +192,7 @@ fn leases_without_renewal_are_checkpointed_repeatedly() {
         },
     );
     assert_eq!(lessor.due_checkpoints(after(2.9), NOW, 9), []);
+
     let checkpoint = |remaining_ttl_secs| LeaseCheckpoint {
         id: 1,
         remaining_ttl_secs,
@@ -217,6 +220,7 @@ fn many_leases_with_the_same_deadline_are_spread() {
     for (_, left) in spread(&leases) {
         *by_second.entry(left.as_secs()).or_insert(0) += 1;
     }
+
     assert_eq!(spread(&leases).len(), 3000);
     assert!(
         by_second.values().all(|count| *count <= 750),
@@ -226,6 +230,7 @@ fn many_leases_with_the_same_deadline_are_spread() {
         by_second.keys().all(|secs| (10..=14).contains(secs)),
         "{by_second:?}"
     );
+
     let few: Vec<_> = (1..1000).map(|id| lease(id, 10, 0)).collect();
     assert!(spread(&few).iter().all(|(_, left)| left.as_secs() == 10));
 }

@@ -65,6 +65,7 @@ async fn bootstrap(
             initial_members: matches_initial_cluster.then_some(initial_members),
         });
     }
+
     match config.initial_state {
         InitialState::New => {
             let (own, _) = founder_ids(config)?;
@@ -128,6 +129,7 @@ async fn join_cluster(
         .map(|(_, url)| url.clone())
         .filter(|url| !own.contains(url))
         .collect();
+
     let cluster = transport::discover(&others, own, tls, DISCOVER_TIMEOUT)
         .await
         .map_err(|error| StartError::Discover(error.to_string()))?;
@@ -198,6 +200,7 @@ mod tests {
             .unwrap();
         assert_eq!(first.identity.member_id, 0x8e9e_05c5_2164_694d);
         assert_eq!(first.identity.cluster_id, 0xcdf8_1819_4e3a_8c32);
+
         assert!(
             bootstrap(&config, &TlsContext::default(), &runtime)
                 .await
@@ -206,6 +209,7 @@ mod tests {
                 .is_some()
         );
         config.token = "another".to_owned();
+
         let again = bootstrap(&config, &TlsContext::default(), &runtime)
             .await
             .unwrap();

@@ -15,6 +15,7 @@ pub(super) fn log_config(config: &ServerConfig, tls: &TlsUrls, has_data: bool) {
         Some(AutoCompaction::Periodic(retention)) => ("periodic", format!("{retention:?}")),
         Some(AutoCompaction::Revision(retention)) => ("revision", retention.to_string()),
     };
+
     tracing::info!(
         etcd_version = ETCD_VERSION,
         member_initialized = has_data,

@@ -44,6 +44,7 @@ impl MemberCore {
     pub(crate) fn start(server: Arc<Server>, client_urls: Vec<String>) -> Self {
         leader_calls::register_handlers(&server, &server.node);
         expiry::checkpoint_before_transfer(&server);
+
         let kv: Arc<dyn Kv> = Arc::new(EmbeddedKv::new(server.clone()));
         let (tracked, monitored) = (server.clone(), server.clone());
         let mut background = vec![
@@ -56,6 +57,7 @@ impl MemberCore {
             server.spawn("leader", async move { tracked.track_leader().await }),
             server.spawn("quota", async move { monitored.monitor_quota().await }),
         ];
+
         if let Some(mode) = server.config.auto_compaction {
             background.push(server.spawn("compactor", compactor::run(server.clone(), mode)));
         }

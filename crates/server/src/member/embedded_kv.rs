@@ -152,6 +152,7 @@ impl Kv for EmbeddedKv {
             fragment: false,
             ..request
         };
+
         // The create request comes from a separate stream and is handled first, so that a progress
         // request never precedes it.
         let first = stream::iter([Ok(watch_request(RequestUnion::CreateRequest(create)))]);
@@ -163,10 +164,12 @@ impl Kv for EmbeddedKv {
             self.caller.clone(),
             first.chain(received).boxed(),
         );
+
         let created = abort_on_panic(next_response(&mut stream)).await?;
         if created.canceled {
             return Err(cancel_error(&created));
         }
+
         let (sender, watcher) = watch::channel(created.header.unwrap_or_default());
         self.watches.spawn(
             &self.server,
@@ -224,6 +227,7 @@ impl WatchForwarder {
                 }
                 response = next_response(&mut self.stream) => response,
             };
+
             let response = response.and_then(|response| {
                 if response.canceled {
                     return Err(cancel_error(&response));
@@ -233,6 +237,7 @@ impl WatchForwarder {
                     events: response.events,
                 })
             });
+
             let ended = response.is_err();
             if self.sender.send(response).await.is_err() || ended {
                 return;

@@ -84,6 +84,7 @@ impl Member {
         connection::raise_descriptor_limit();
         let existing = identity::read(runtime.disk.as_ref(), &config.data_dir)?;
         log_config(&config, &options.tls.urls, existing.is_some());
+
         let mut listeners = Listeners::bind(&config, &options).await?;
         let metrics = ServerMetrics::register(&config).map_err(StartError::metrics)?;
         let consensus = ConsensusRuntime::start();
@@ -94,6 +95,7 @@ impl Member {
             .set_member_id(node.member_id())
             .map_err(StartError::metrics)?;
         metrics.add_certificates(&options.tls);
+
         let member = (node.member_id(), existing.is_none());
         let audit = match Audit::start(options.audit.as_ref(), &config, &metrics, member) {
             Ok(audit) => audit,
@@ -103,13 +105,16 @@ impl Member {
                 return Err(error);
             }
         };
+
         let server = Server::new(config, options, member_runtime, node, metrics, audit);
         let server = Arc::new(server);
         audit::register_handler(&server);
         peer_gauges::register_handler(&server);
         reclaim::turn::register_handler(&server);
+
         // Members that start together need each other's answers for their checks.
         corruption::register_handler(&server);
+
         let peers = listeners::addresses(&listeners.peers);
         let peer_tasks = listeners::serve_peers(&server, &transport, &mut listeners);
         if let Err(error) = corruption::initial_check(&server, &server.options.recovery).await {
@@ -118,6 +123,7 @@ impl Member {
             consensus.stop().await;
             return Err(error.into());
         }
+
         let checks = corruption::spawn(&server, &server.options.recovery);
         let mut member = Self::serve(server, listeners, peers, &runtime, consensus);
         member.background.extend(peer_tasks);
@@ -139,6 +145,7 @@ impl Member {
         let (reason_sender, reason) = watch::channel(None);
         background.push(server.spawn("watch-node", watch_node(server.clone(), reason_sender)));
         background.push(server.spawn("level", level::raise(server.clone())));
+
         let client_tasks = listeners::serve_clients(&server, listeners, client_runtime);
         Self {
             server,
@@ -316,6 +323,7 @@ impl Member {
         if let Some(hook) = &self.stop_hook {
             hook().await;
         }
+
         let Self {
             server,
             client_tasks,
@@ -327,9 +335,11 @@ impl Member {
         tracing::info!(name, %data_dir, "closing etcd server");
         server.node.transfer_leadership_before_stop().await;
         server.stopping.cancel();
+
         for task in client_tasks {
             task.join().await;
         }
+
         server.node.shutdown().await;
         drop(background);
         consensus.stop().await;
@@ -357,6 +367,7 @@ async fn start_node(
     raft.expected = Some(expected(config));
     raft.engine = config.engine;
     raft.log_proposals_max = config.proposals_max();
+
     raft.log_proposals_keep = config.proposals_keep();
     raft.heartbeat = config.heartbeat;
     raft.election = config.election;
@@ -367,6 +378,7 @@ async fn start_node(
     raft.compaction_pause = config.compaction_pause;
     raft.tls = tls.peer.clone();
     raft.observer = Arc::new(MetricsObserver::new(metrics));
+
     let transport = Transport::new(runtime.clone(), &raft)?;
     let start = Node::start(runtime.clone(), transport.clone(), raft);
     let node = consensus.run(start).await?;

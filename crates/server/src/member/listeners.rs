@@ -79,6 +79,7 @@ async fn bind_all(
             let url = MemberUrl { socket, is_tls }.to_string();
             StartError::Listen { url, error }
         };
+
         let security = match (is_tls, plain.contains(url)) {
             (false, _) => Security::Plain,
             _ if tls.settings().identity.is_none() => {
@@ -87,6 +88,7 @@ async fn bind_all(
             (true, false) => Security::Tls(tls.clone()),
             (true, true) => Security::Both(tls.clone()),
         };
+
         let listener = Listener::bind(url, reuse_port)
             .await
             .map_err(cannot_listen)?;
@@ -147,6 +149,7 @@ pub(super) fn serve_clients(
         },
         grpc: Some(services.clone()),
     };
+
     let http_only = PortHandlers {
         grpc: None,
         http: http::client_routes(server, &services),
@@ -155,11 +158,13 @@ pub(super) fn serve_clients(
         grpc: None,
         http: http::metrics_routes(server),
     };
+
     let traffic = if is_http_separate {
         "grpc"
     } else {
         "grpc+http"
     };
+
     let connections = ConnectionLimit::for_clients();
     let ports = [
         (listeners.clients, client, Some(traffic), &connections),
@@ -171,6 +176,7 @@ pub(super) fn serve_clients(
             &ConnectionLimit::for_metrics(),
         ),
     ];
+
     let mut tasks = Vec::new();
     let threads = Arc::new(ClientThreads::start(&server.node, consensus_threads()));
     for (listeners, handlers, traffic, limit) in ports {

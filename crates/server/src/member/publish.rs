@@ -21,11 +21,13 @@ pub(crate) async fn publish(server: Arc<Server>, client_urls: Vec<String>) {
     if server.reader.member(id).is_some_and(|own| is_started(&own)) {
         server.set_stage(StartStage::Serving);
     }
+
     let change = MemberChange::Publish {
         id,
         name: server.config.name.clone(),
         client_urls,
     };
+
     while let Err(error) = publish_once(&server, &change).await {
         tracing::warn!(
             local_member_id = format!("{id:x}"),
@@ -35,6 +37,7 @@ pub(crate) async fn publish(server: Arc<Server>, client_urls: Vec<String>) {
         );
         server.runtime.clock.sleep(RETRY_INTERVAL).await;
     }
+
     tracing::info!(
         local_member_id = format!("{id:x}"),
         local_member_attributes = ?change,
@@ -68,6 +71,7 @@ pub(crate) async fn monitor_cluster_version(server: Arc<Server>) {
                 false => server.runtime.clock.sleep(RETRY_INTERVAL).await,
             }
         };
+
         tokio::select! {
             biased;
             changed = leadership.changed() => if changed.is_err() { return },
@@ -81,10 +85,12 @@ async fn update_cluster_version(server: &Server) -> bool {
     if server.reader.cluster_version().as_deref() == Some(CLUSTER_VERSION) {
         return true;
     }
+
     // A new leader can write only after a quorum has answered it. `confirm_leader` waits for that.
     let Ok(term) = server.node.confirm_leader().await else {
         return false;
     };
+
     let command = Request::ClusterVersion(CLUSTER_VERSION.to_owned());
     let command = catena_store::Command::new(command);
     match server.node.propose_as_leader(term, &[command]).await {

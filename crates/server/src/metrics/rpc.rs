@@ -101,6 +101,7 @@ impl RpcMetrics {
                 Buckets::doubling(0.001, 14),
             )?),
         };
+
         let metrics = Self {
             families: MetricFamilies {
                 started: registry.counters(
@@ -141,6 +142,7 @@ impl RpcMetrics {
             )?,
             clients: RwLock::default(),
         };
+
         for (index, rpc) in RPCS.iter().enumerate() {
             if rpc.service.has_initial_series() {
                 metrics.series(index);
@@ -176,6 +178,7 @@ impl RpcMetrics {
         if let Some(client) = find_client(&self.clients.read(), version, kind) {
             return client.requests.inc();
         }
+
         let mut clients = self.clients.write();
         let has_room = clients.len() < CLIENT_SERIES_MAX && version.len() <= 16;
         let version = match has_room {
@@ -184,6 +187,7 @@ impl RpcMetrics {
         };
         let requests = self.client_requests.with_label_values(&[version, kind]);
         requests.inc();
+
         if find_client(&clients, version, kind).is_none() {
             clients.push(ClientRequests {
                 version: version.to_owned(),

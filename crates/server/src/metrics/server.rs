@@ -59,6 +59,7 @@ impl ServerMetrics {
         };
         let data_dir = config.data_dir.clone();
         r.add_writer(move |text| write_disk_space(text, &data_dir));
+
         let metrics = Self {
             rpc: RpcMetrics::register(&r, config.metrics)?,
             leader_changes: r.counter(
@@ -154,6 +155,7 @@ impl ServerMetrics {
             peers: PeerMetrics::register(&r)?,
             registry: r,
         };
+
         metrics.set_constants(config)?;
         Ok(metrics)
     }
@@ -168,6 +170,7 @@ impl ServerMetrics {
                 .quota()
                 .map_or(DEFAULT_QUOTA_BYTES, |quota| quota as i64),
         );
+
         let version = self.registry.gauges(
             "etcd_server_version",
             "Which version is running. 1 for 'server_version' label with current version.",
@@ -254,6 +257,7 @@ fn write_disk_space(text: &mut String, data_dir: &Path) {
     let Ok(disk) = rustix::fs::statvfs(data_dir) else {
         return;
     };
+
     #[rustfmt::skip]
     let gauges = [
         ("catena_server_disk_free_bytes", "Free space on the disk with the data directory.", disk.f_bavail),

@@ -140,10 +140,12 @@ impl Server {
         state.has_leader.set(i64::from(raft.leader.is_some()));
         state.is_leader.set(i64::from(raft.role == Role::Leader));
         state.is_learner.set(i64::from(self.is_learner()));
+
         let is_failing = self.audit.iter().any(|audit| audit.log.is_failing());
         state.audit_failing.set(i64::from(is_failing));
         state.proposals_committed.set(raft.committed as i64);
         state.proposals_applied.set(raft.applied as i64);
+
         let sizes = self.reader.sizes();
         state.db_total.set(sizes.physical as i64);
         state.db_in_use.set(sizes.in_use as i64);
@@ -153,6 +155,7 @@ impl Server {
         state
             .auth_revision
             .set(self.reader.auth().revision() as i64);
+
         if let Some(version) = self.reader.cluster_version() {
             state.set_cluster_version(minor(&version));
         }
@@ -169,6 +172,7 @@ impl Server {
             (kind, format!("{:x}", alarm.member_id))
         };
         let active: BTreeSet<_> = alarms.iter().map(labels).collect();
+
         let mut reported = state.reported_alarms.lock();
         for (kind, member) in reported.difference(&active) {
             state.alarms.with_label_values(&[kind, member]).set(0);
@@ -192,10 +196,12 @@ impl Server {
                 let _absent = gauges.remove_label_values(&[&local, &remote]);
             }
         }
+
         for id in members.present.keys().filter(|id| **id != own) {
             let remote = format!("{id:x}");
             let labels = [&local, &remote];
             state.known_peers.with_label_values(&labels).set(1);
+
             // Only the leader communicates with all members. A follower knows only its leader.
             let recent = |silent: Duration| silent < 2 * self.config.election;
             let active = if is_leader {

@@ -15,6 +15,7 @@ pub(crate) async fn run(server: Arc<Server>) {
     server.reached(StartStage::Ready).await;
     tracing::info!("automatic defragmentation is on");
     let reader = &server.reader;
+
     // The unused space that the last defragmentation could not free.
     let mut overhead = 0;
     let mut failing = None;
@@ -24,6 +25,7 @@ pub(crate) async fn run(server: Arc<Server>) {
         reader.compaction_done(compacted).await;
         let (size, sizes) = (server.size_for_quota(), reader.sizes());
         overhead = overhead.min(unused(sizes));
+
         let outcome = if !is_due(size, unused(sizes) - overhead, server.config.quota()) {
             failing = None;
             // A member that was removed, or has another id after a restore, cannot clear its alarm.

@@ -29,6 +29,7 @@ pub(crate) async fn run(server: Arc<Server>) {
         return;
     };
     server.reached(StartStage::Ready).await;
+
     // The smallest size since the last round.
     let mut smallest = 0;
     let mut last_in_use = server.reader.sizes().in_use;
@@ -36,6 +37,7 @@ pub(crate) async fn run(server: Arc<Server>) {
     loop {
         let size = server.size_for_quota();
         smallest = size.min(smallest);
+
         let done = if size >= next_round_at(smallest, quota) {
             reclaim(&server, quota, &mut failing)
                 .await
@@ -92,6 +94,7 @@ async fn reclaim(server: &Server, quota: u64, failing: &mut Option<GaugeGuard>) 
             break;
         }
     }
+
     let size = server.reader.sizes().physical;
     if size >= quota / 2 {
         tracing::warn!(

@@ -68,10 +68,12 @@ pub(super) async fn clear_no_space(
     if !has_room(server) {
         return Some(());
     }
+
     for alarm in server.reader.alarms() {
         if alarm.alarm() != pb::AlarmType::Nospace || !is_selected(alarm.member_id) {
             continue;
         }
+
         let clear = Request::Alarm(pb::AlarmRequest {
             action: pb::alarm_request::AlarmAction::Deactivate.into(),
             member_id: alarm.member_id,

@@ -38,6 +38,7 @@ impl<'a> Turn<'a> {
         if !join_all(answers).await.contains(&true) {
             return Some(turn);
         }
+
         drop(turn);
         let millis = server.runtime.random.next_u64() % BACKOFF_MILLIS_MAX;
         server

@@ -68,6 +68,7 @@ impl AuthService {
 /// Logs a change with etcd's message. A password hash is never logged.
 fn log_change(change: &AuthChange, by: Option<&str>) {
     use AuthChange::*;
+
     let (message, user, role) = match change {
         Enable => ("enabled authentication", None, None),
         Disable => ("disabled authentication", None, None),
@@ -84,6 +85,7 @@ fn log_change(change: &AuthChange, by: Option<&str>) {
         }
         RevokePermission { role, .. } => ("revoked a permission on range", None, Some(role)),
     };
+
     tracing::info!(
         user_name = user,
         role_name = role,
@@ -209,6 +211,7 @@ impl Auth for AuthService {
                     .await?
             }
         };
+
         let change = AuthChange::ChangePassword {
             user: new.name,
             password_hash,

@@ -35,6 +35,7 @@ impl Cluster for ClusterService {
         } = request.into_inner();
         let mut peer_urls = parse_urls(&peer_urls)?;
         peer_urls.sort_unstable();
+
         let target = peer_urls.join(",");
         let add = async {
             if server.config.strict_reconfig {
@@ -47,6 +48,7 @@ impl Cluster for ClusterService {
             };
             added.map_err(to_status)
         };
+
         let (member, members) = server.audited(&caller, "member-add", target, add).await?;
         tracing::info!(
             added_peer_id = format!("{:x}", member.id),
@@ -124,6 +126,7 @@ impl Cluster for ClusterService {
         let members = server
             .audited(&caller, "member-promote", format!("{id:x}"), promote)
             .await?;
+
         tracing::info!(promoted_member_id = format!("{id:x}"), "promote member");
         Ok(Response::new(pb::MemberPromoteResponse {
             header: Some(server.header(0)),

@@ -67,11 +67,14 @@ impl KvService {
         if !request.serializable && server.is_learner() {
             return Err(errors::NOT_SUPPORTED_FOR_LEARNER.into());
         }
+
         check::range(&request).map_err(to_status)?;
         if !request.serializable {
             server.ensure_linearizable().await?;
         }
+
         let identity = server.authorize(caller, Operation::Range(&request)).await?;
+
         // A range read visits all keys of the range to count them, whatever its limit, so it runs
         // on a blocking thread.
         let (read, request, _permit) = if request.range_end.is_empty() {
@@ -82,6 +85,7 @@ impl KvService {
             let read = move || (reader.range(&request), request, Some(permit));
             server.run_blocking("range", read).await?
         };
+
         server.confirm_read(caller, &identity, Operation::Range(&request))?;
         let (mut response, revision) = read.map_err(|error| server.read_error_status(error))?;
         response.header = Some(server.header(revision));
@@ -100,10 +104,12 @@ impl KvService {
         if !request.serializable {
             server.ensure_linearizable().await?;
         }
+
         let identity = server.authorize(caller, Operation::Range(&request)).await?;
         let chunk_bytes = server.config.max_request_bytes;
         let chunks = server.reader.range_stream(&request, chunk_bytes);
         let chunks = chunks.map_err(|error| server.read_error_status(error))?;
+
         let read = Arc::new(StreamedRead {
             server: server.clone(),
             caller: caller.clone(),
@@ -179,6 +185,7 @@ impl KvService {
         if request.physical && is_compacted {
             self.0.reader.compaction_done(request.revision).await;
         }
+
         match compacted? {
             (StoreResponse::Compact(mut response), header) => {
                 response.header = Some(header);
@@ -243,6 +250,7 @@ async fn next_chunk(
         identity,
         request,
     } = &*streamed;
+
     let permit = server.range_permit().await?;
     let read = move || {
         let chunk = chunks.next();
@@ -252,11 +260,13 @@ async fn next_chunk(
     let Some(chunk) = chunk else {
         return Ok(None);
     };
+
     server.confirm_read(caller, identity, Operation::Range(request))?;
     let mut range = chunk.map_err(|error| server.read_error_status(error))?;
     if let Some(pinned) = range.header {
         range.header = Some(server.header(pinned.revision));
     }
+
     let response = pb::RangeStreamResponse {
         range_response: Some(range),
     };

@@ -117,12 +117,14 @@ impl LeaseService {
     ) -> Result<pb::LeaseTimeToLiveResponse, Status> {
         let Self(server) = self;
         server.authorize(caller, Operation::Inspect).await?;
+
         let remaining = server.lease_remaining_secs(request.id).await?;
         let mut response = pb::LeaseTimeToLiveResponse {
             id: request.id,
             ttl: -1,
             ..Default::default()
         };
+
         if let Some(remaining) = remaining {
             let lease = server.find_lease(request.id).await?;
             if let Some(lease) = lease {
@@ -204,6 +206,7 @@ impl KeepAliveStream {
             self.ended = true;
             return Some(Err(refusal));
         }
+
         let responses = {
             let renewed = renew_received(
                 &self.server,
@@ -217,6 +220,7 @@ impl KeepAliveStream {
                 () = &mut self.stopping => Err(errors::STOPPED.into()),
             }
         };
+
         self.ended = responses.is_err();
         responses.transpose()
     }
@@ -242,14 +246,17 @@ async fn renew_received(
                 break;
             }
         }
+
         if ids.len() == RENEWAL_BATCH_MAX {
             break;
         }
         request = requests.next().now_or_never().flatten();
     }
+
     if ids.is_empty() {
         return Ok(None);
     }
+
     // Read the revision before renewing. If a lease is revoked in between, the revocation then has
     // a later revision than this header.
     let header = server.header(server.reader.revision());

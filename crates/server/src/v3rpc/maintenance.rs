@@ -42,6 +42,7 @@ impl Maintenance for MaintenanceService {
             server.ensure_linearizable().await?;
             return Ok(Response::new(server.alarms(request.alarm)));
         }
+
         match server.write(&caller, StoreRequest::Alarm(request)).await? {
             (StoreResponse::Alarm(mut response), header) => {
                 response.header = Some(header);
@@ -69,6 +70,7 @@ impl Maintenance for MaintenanceService {
             // this member must apply first. Without a quorum, it defragments what it has.
             let _up_to_date = server.ensure_linearizable().await;
         }
+
         let defragment = server.defragment().map_err(|error| {
             tracing::error!(%error, "failed to defragment");
             Status::unknown(error.to_string())
@@ -133,6 +135,7 @@ impl Maintenance for MaintenanceService {
         let Self(server) = self;
         let limit = requested_timeout(request.metadata());
         let limit = limit.unwrap_or(server.config.request_timeout());
+
         let (caller, pb::MoveLeaderRequest { target_id }) = Caller::split(request);
         let transfer = async {
             let moved = server.node.move_leader(target_id);
@@ -164,6 +167,7 @@ impl Maintenance for MaintenanceService {
             Ok(DowngradeAction::Cancel) => server.cluster_minor()?,
             Err(_) => return Err(errors::UNKNOWN_METHOD.into()),
         };
+
         Ok(Response::new(pb::DowngradeResponse {
             header: Some(server.header(server.reader.revision())),
             version,
@@ -189,6 +193,7 @@ impl Server {
         let sizes = self.reader.sizes();
         let no_leader = raft.leader.is_none();
         let no_leader = no_leader.then(|| errors::NO_LEADER.text.to_owned());
+
         let alarms = self.reader.alarms();
         let errors = no_leader.into_iter().chain(alarms.iter().map(alarm_text));
         pb::StatusResponse {

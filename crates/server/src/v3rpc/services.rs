@@ -90,11 +90,13 @@ impl Services {
             let Some(index) = rpc_table::find_index(request.uri().path()) else {
                 return unknown_method(request.uri().path());
             };
+
             let rpc = &RPCS[index];
             let call = Call::start(self.server.clone(), index, request.headers());
             if call.lacks_leader() {
                 Box::pin(self.server.wait_for_election()).await;
             }
+
             let caller = Caller::new(request.headers(), request.extensions());
             let response = match self.admit(&call, &caller, request.headers()).await {
                 Ok(_write_permit) => match rpc.service {

@@ -80,6 +80,7 @@ impl Source for VersionedSnapshot {
                 Visit::Continue
             }
         })?;
+
         if is_version_pending && !stopped {
             // This is the last key, so the result does not matter.
             let _last = visit(STORAGE_VERSION_KEY, CLUSTER_VERSION.as_bytes());
@@ -100,6 +101,7 @@ pub(crate) async fn stream(
     let writer = writer.map_err(|error| snapshot_failed(&error))?;
     let total_bytes = writer.file_bytes();
     tracing::info!(total_bytes, "sending database snapshot to client");
+
     let snapshot = SnapshotStream {
         next_chunk_task: Some(build_chunk(&server, writer)),
         server,

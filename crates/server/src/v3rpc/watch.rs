@@ -178,10 +178,12 @@ impl ControlInputs {
             .config
             .watch_progress_interval
             .max(PROGRESS_INTERVAL_MIN);
+
         // Add up to 10 %, so that the streams of a member do not send their notifications at the
         // same time.
         let spread = server.runtime.random.next_u64() % 100;
         let progress_interval = interval + interval.mul_f64(spread as f64 / 1000.0);
+
         let mut streams = GaugeGuard::new(server.metrics.watch_streams.clone());
         streams.set(1);
         Self {
@@ -215,6 +217,7 @@ impl ControlInputs {
         {
             return Poll::Ready(ControlEvent::Request(request));
         }
+
         self.progress_timer
             .as_mut()
             .poll(cx)
@@ -315,6 +318,7 @@ impl ServerWatchStream {
             }
             None => {}
         }
+
         let response = match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => Some(self.watches.create(&create)),
             Some(RequestUnion::CancelRequest(cancel)) => self.watches.cancel(cancel.watch_id),
@@ -325,6 +329,7 @@ impl ServerWatchStream {
             // A request type that this version does not know.
             None => None,
         };
+
         if let Some(response) = response {
             self.push(response);
         }

@@ -37,6 +37,7 @@ async fn check_request(
     let Some(RequestUnion::CreateRequest(create)) = &request.request_union else {
         return Ok((request, None));
     };
+
     let is_token_ignored =
         matches!(caller.credentials, Credentials::Token(_)) && !server.reader.is_auth_enabled();
     if is_token_ignored && server.leader().is_some() {
@@ -44,6 +45,7 @@ async fn check_request(
         // authentication is enabled, which is before it knows the token.
         let _caught_up = server.ensure_linearizable().await;
     }
+
     match server.authorize(&caller, Operation::Watch(create)).await {
         // The member cannot decide. The client repeats its watches on another member.
         Err(status) if status.code() == Code::Unavailable => Err(status),

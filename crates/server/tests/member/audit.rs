@@ -77,9 +77,11 @@ async fn the_end_of_a_lease_is_recorded_except_for_registrations() {
         .await
         .unwrap();
     kv.lease_revoke(1).await.unwrap();
+
     let revoked = "delete /a (lease 0000000000000001 revoked) ok";
     let expected = ["put /a ok", "delete /services/b ok", revoked];
     assert_eq!(lines(&kv, "/").await, expected);
+
     with_timeout(async {
         // On a busy machine, the lease can expire before the put.
         while !put_leased(&kv, &["/b"], 2, 1).await {}
@@ -113,6 +115,7 @@ async fn the_last_key_of_a_large_deletion_is_found() {
         kv.txn(txn).await.unwrap();
     }
     kv.delete_range(request::delete_prefix("/")).await.unwrap();
+
     let last = search(&kv, "/2099").await.pop().unwrap();
     assert_eq!(
         [last.action, last.detail],
@@ -139,6 +142,7 @@ async fn a_client_cannot_hide_behind_what_it_claims() {
         kv.put(request::put("/a", "")).await.unwrap();
     };
     Actor::new("192.0.2.1:5".parse().unwrap()).scope(put).await;
+
     let forged = Record {
         user: "root".into(),
         credentials: "internal".into(),
@@ -146,6 +150,7 @@ async fn a_client_cannot_hide_behind_what_it_claims() {
         ..Record::default()
     };
     catena_audit::report(&kv, &[forged]).await.unwrap();
+
     let records = search(&kv, "/").await;
     assert_eq!(records[0].who(), "ann via (anonymous)");
     assert!(

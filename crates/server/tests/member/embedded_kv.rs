@@ -19,6 +19,7 @@ async fn embedded_kv_accesses_the_same_store() {
     let written = kv.put(request::put("a", "1")).await.unwrap();
     assert_eq!(written.header.unwrap().revision, 2);
     assert_eq!(fixture.get("a").await.kvs[0].value(), "1");
+
     let granted = kv
         .lease_grant(pb::LeaseGrantRequest { id: 0, ttl: 60 })
         .await
@@ -27,6 +28,7 @@ async fn embedded_kv_accesses_the_same_store() {
     assert_eq!(kv.leases().await.unwrap().leases.len(), 1);
     kv.lease_revoke(granted.id).await.unwrap();
     assert_eq!(kv.lease_renew(granted.id).await.unwrap().ttl, 0);
+
     let refused = kv.put(request::put("", "1")).await.unwrap_err();
     assert!(refused.is(catena_api::errors::EMPTY_KEY), "{refused}");
 }
@@ -42,18 +44,22 @@ async fn embedded_watch_delivers_progress_and_errors() {
     let mut watcher = kv.watch(watch.clone()).await.unwrap();
     assert_eq!(watcher.created().revision, 1);
     kv.put(request::put("a", "1")).await.unwrap();
+
     let response = with_timeout(watcher.next()).await.unwrap();
     assert_eq!(response.events[0].kv().unwrap().value(), "1");
     watcher.request_progress();
+
     let response = with_timeout(watcher.next()).await.unwrap();
     assert!(response.is_progress());
     assert_eq!(response.header.revision, 2);
     kv.put(request::put("a", "2")).await.unwrap();
+
     let compact = pb::CompactionRequest {
         revision: 3,
         physical: false,
     };
     kv.compact(compact).await.unwrap();
+
     let late = pb::WatchCreateRequest {
         start_revision: 2,
         ..watch.clone()
@@ -63,6 +69,7 @@ async fn embedded_watch_delivers_progress_and_errors() {
         with_timeout(late.next()).await,
         Err(Error::Compacted { revision: 3 })
     );
+
     let refused = pb::WatchCreateRequest {
         range_end: "A".into(),
         ..watch
@@ -108,19 +115,23 @@ impl Tasks for HeldReads {
 #[tokio::test]
 async fn cancelled_range_reads_count_until_they_end() {
     const CANCELLED: usize = 50;
+
     let reads = Arc::new(HeldReads::default());
     let runtime = Runtime {
         tasks: reads.clone(),
         ..Runtime::system()
     };
+
     let dir = tempfile::tempdir().unwrap();
     let identity = identity::open(&runtime, dir.path(), 1, 1).unwrap();
     let mut raft = Config::new(dir.path(), identity);
     raft.engine = Engine::Memory;
+
     let transport = Transport::new(runtime.clone(), &raft).unwrap();
     let node = Node::start(runtime.clone(), transport, raft).await.unwrap();
     let core = MemberCore::open(config(&dir), runtime, node.clone()).unwrap();
     let kv = core.kv();
+
     let range = || pb::RangeRequest {
         serializable: true,
         ..prefix("k")
@@ -128,12 +139,14 @@ async fn cancelled_range_reads_count_until_they_end() {
     for _ in 0..CANCELLED {
         assert!(kv.range(range()).now_or_never().is_none());
     }
+
     let running = std::mem::take(&mut *reads.held.lock());
     assert!(
         running.len() < CANCELLED,
         "{} reads at a time",
         running.len()
     );
+
     running.into_iter().for_each(|read| read());
     assert!(kv.range(range()).now_or_never().is_none());
     assert_eq!(reads.held.lock().len(), 1);

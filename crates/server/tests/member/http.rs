@@ -62,10 +62,12 @@ async fn alarm(
 #[tokio::test]
 async fn health_reports_alarms() {
     use pb::alarm_request::AlarmAction::Activate;
+
     let fixture = MemberFixture::start().await;
     let healthy = (200, r#"{"health":"true","reason":""}"#.to_owned());
     assert_eq!(get(&fixture, "/health").await, healthy);
     alarm(&fixture, Activate, pb::AlarmType::Nospace).await;
+
     let unhealthy = "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n".to_owned();
     assert_eq!(get(&fixture, "/health").await, (503, unhealthy));
     assert_eq!(get(&fixture, "/health?exclude=NOSPACE").await, healthy);
@@ -77,6 +79,7 @@ async fn health_reports_alarms() {
         .await,
         healthy
     );
+
     let post = request(&fixture, "POST", "/health").await;
     assert_eq!(post.status, 405);
     assert!(post.head.contains("allow: get"));
@@ -85,11 +88,14 @@ async fn health_reports_alarms() {
 #[tokio::test]
 async fn probes_report_their_checks() {
     use pb::alarm_request::AlarmAction::Activate;
+
     let fixture = MemberFixture::start().await;
     assert_eq!(get(&fixture, "/livez").await, (200, "ok\n".to_owned()));
+
     let verbose = request(&fixture, "GET", "/readyz?verbose").await;
     assert_eq!(verbose.status, 200);
     assert!(verbose.head.contains("x-content-type-options: nosniff"));
+
     for check in [
         "data_corruption",
         "serializable_read",
@@ -106,6 +112,7 @@ async fn probes_report_their_checks() {
     }
     assert_eq!(get(&fixture, "/readyz/other").await.0, 404);
     alarm(&fixture, Activate, pb::AlarmType::Corrupt).await;
+
     let (status, body) = get(&fixture, "/readyz").await;
     assert_eq!(status, 503);
     assert!(
@@ -139,6 +146,7 @@ async fn metrics_have_the_names_of_etcd() {
     fixture.put("a", "1").await;
     let (status, text) = get(&fixture, "/metrics").await;
     assert_eq!(status, 200);
+
     for line in [
         "etcd_server_has_leader 1",
         "etcd_server_is_leader 1",

@@ -21,12 +21,14 @@ async fn large_requests_are_rejected_by_size() {
     let fixture = MemberFixture::start().await;
     let put_of = |bytes: usize| put("k", &"v".repeat(bytes));
     fixture.kv().put(put_of(1_572_864 - 64)).await.unwrap();
+
     let refused = fixture.kv().put(put_of(1_572_864)).await;
     assert_error(
         refused,
         Code::InvalidArgument,
         "etcdserver: request is too large",
     );
+
     let beyond = put_of(3 << 20);
     let length = beyond.encoded_len();
     let text = format!("grpc: received message larger than max ({length} vs. 2097152)");
@@ -65,35 +67,41 @@ async fn full_database_rejects_writes_and_raises_the_alarm() {
             break;
         }
     }
+
     let refused = refused.expect("the quota is smaller than what was written");
     let text = "etcdserver: mvcc: database space exceeded";
     assert_eq!(
         (refused.code(), refused.message()),
         (Code::ResourceExhausted, text)
     );
+
     // The quota is checked before the request is validated. The second request would fit, but the
     // alarm is active. The first has the size of the quota, because a flush can make a little room.
     for refused in [put("", &"v".repeat(256 << 10)), put("k", "")] {
         let refused = fixture.kv().put(refused).await;
         assert_error(refused, Code::ResourceExhausted, text);
     }
+
     let grant = pb::LeaseGrantRequest { id: 1, ttl: 60 };
     assert_error(
         fixture.lease().lease_grant(grant).await,
         Code::ResourceExhausted,
         text,
     );
+
     let alarms = fixture
         .maintenance()
         .alarm(pb::AlarmRequest::default())
         .await
         .unwrap()
         .into_inner();
+
     let expected = pb::AlarmMember {
         member_id: fixture.member.id(),
         alarm: pb::AlarmType::Nospace.into(),
     };
     assert_eq!(alarms.alarms, [expected]);
+
     let status = fixture
         .maintenance()
         .status(pb::StatusRequest {})
@@ -104,6 +112,7 @@ async fn full_database_rejects_writes_and_raises_the_alarm() {
         status.errors,
         [format!("memberID:{} alarm:NOSPACE", fixture.member.id())]
     );
+
     fixture.get("k0").await;
     let delete = pb::DeleteRangeRequest {
         key: "k0".into(),
@@ -123,12 +132,14 @@ async fn request_metadata_is_checked() {
         .metadata_mut()
         .insert("client-api-version", "3.7.1".parse().unwrap());
     fixture.kv().range(request).await.unwrap();
+
     let mut request = Request::new(get("a"));
     let raw = http::HeaderValue::from_bytes(&[0xff]).unwrap();
     request
         .metadata_mut()
         .as_mut()
         .insert("client-api-version", raw);
+
     let refused = fixture.kv().range(request).await;
     let text = "etcdserver: invalid client api version";
     assert_error(refused, Code::InvalidArgument, text);
@@ -201,6 +212,7 @@ async fn call_without_a_message_ends() {
     };
     let member = Member::start(config(&dir), runtime).await.unwrap();
     with_timeout(member.ready()).await;
+
     let mut channel = connect(&member).await;
     let nothing = StreamBody::new(stream::pending::<Result<Frame<Bytes>, Status>>());
     let address = member.client_addrs()[0];

@@ -54,6 +54,7 @@ pub(crate) async fn write_twice_the_quota(
                 wait_for_room(reclaiming).await;
             }
         };
+
         revision = with_timeout(written).await;
         tokio::time::sleep(Duration::from_millis(20)).await;
         wait_for_room(reclaiming).await;
@@ -109,6 +110,7 @@ async fn a_full_member_accepts_writes_after_keys_are_deleted() {
     for number in 0..=QUOTA_BYTES as usize / VALUE_BYTES {
         fixture.put(&format!("large{number}"), &value).await;
     }
+
     let dir = fixture.stop().await;
     let mut fixture = MemberFixture::start_in(dir, |config| {
         (config.engine, config.quota_bytes) = (Engine::Redb, QUOTA_BYTES)
@@ -116,6 +118,7 @@ async fn a_full_member_accepts_writes_after_keys_are_deleted() {
     .await;
     assert!(fixture.kv().put(put("large", "1")).await.is_err());
     fixture.member.compact_near_quota();
+
     // The first round finds nothing to free.
     with_timeout(async {
         let none = "etcd_disk_backend_defrag_duration_seconds_count 0";
@@ -128,6 +131,7 @@ async fn a_full_member_accepts_writes_after_keys_are_deleted() {
         }
     })
     .await;
+
     let all = request::delete_prefix("large");
     fixture.member.kv().delete_range(all).await.unwrap();
     wait_for_room(&fixture).await;
@@ -170,12 +174,14 @@ async fn compaction_of_every_second_record_hardly_grows_the_file() {
         fixture.put(&format!("kept{number}"), &value).await;
         revision = fixture.put("overwritten", &value).await.revision;
     }
+
     let physical = true;
     fixture
         .kv()
         .compact(pb::CompactionRequest { revision, physical })
         .await
         .unwrap();
+
     let status = fixture.maintenance().status(pb::StatusRequest {}).await;
     let size = status.unwrap().into_inner().db_size;
     assert!(size < 11_500_000, "{size} bytes after writing 10 MB");

@@ -8,6 +8,7 @@ use crate::fixture::MemberFixture;
 async fn restarted_member_keeps_its_data_and_ids() {
     let fixture = MemberFixture::start_with(|config| config.engine = Default::default()).await;
     fixture.put("a", "1").await;
+
     let id = fixture.member.id();
     let dir = fixture.stop().await;
     let fixture = MemberFixture::start_in(dir, |config| {
@@ -17,6 +18,7 @@ async fn restarted_member_keeps_its_data_and_ids() {
     })
     .await;
     assert_eq!(fixture.member.id(), id);
+
     let read = fixture.get("a").await;
     assert_eq!(read.kvs[0].value(), "1");
     assert_eq!(read.header.unwrap().revision, 2);

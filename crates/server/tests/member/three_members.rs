@@ -62,6 +62,7 @@ impl Cluster {
             .enumerate()
             .map(|(number, port)| (format!("m{number}"), format!("http://127.0.0.1:{port}")))
             .collect();
+
         let mut members = Vec::new();
         for (number, port) in ports.into_iter().enumerate() {
             let dir = tempfile::tempdir().unwrap();
@@ -69,6 +70,7 @@ impl Cluster {
             adjust(&mut config);
             members.push(start(config, dir).await);
         }
+
         for fixture in &members {
             with_timeout(fixture.member.ready()).await;
         }
@@ -104,6 +106,7 @@ impl Cluster {
             peer_urls: vec![url.clone()],
             is_learner: learner,
         };
+
         with_timeout(async {
             // A member can be added only when enough members answer heartbeats.
             while let Err(status) = self.members[0].cluster().member_add(add.clone()).await {
@@ -113,6 +116,7 @@ impl Cluster {
         })
         .await;
         self.initial.push(("joined".to_owned(), url));
+
         let dir = tempfile::tempdir().unwrap();
         let mut config = config(&dir, "joined", port, &self.initial);
         config.initial_state = InitialState::Existing;
@@ -169,6 +173,7 @@ async fn follower_forwards_lease_requests_to_the_leader() {
     assert_eq!(renew(follower, 6).await, 0);
     assert_eq!(remaining(follower, 6).await, -1);
     grant(follower, 7, 1).await;
+
     let attached = pb::PutRequest {
         lease: 7,
         ..put("a", "1")
@@ -187,6 +192,7 @@ async fn stopping_leader_passes_on_the_lease_deadlines() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     grant(&cluster.members[leader], 5, 600).await;
+
     let granted = Instant::now();
     with_timeout(async {
         while granted.elapsed() < Duration::from_millis(2500) {
@@ -195,8 +201,10 @@ async fn stopping_leader_passes_on_the_lease_deadlines() {
     })
     .await;
     cluster.members.remove(leader).stop().await;
+
     let next = cluster.leader().await;
     cluster.members[next].put("a", "1").await;
+
     // At most 600 s minus the elapsed time, plus an election timeout.
     let left = remaining(&cluster.members[next], 5).await;
     assert!((1..=598).contains(&left), "{left}");
@@ -214,6 +222,7 @@ async fn lease_checkpoints_survive_a_killed_leader() {
     })
     .await;
     drop(cluster.members.remove(leader));
+
     // Checkpoints are written every second, and the new leader adds an election timeout. Without a
     // checkpoint, it would begin with the granted 20 s.
     let left = remaining(&cluster.members[0], 5).await;
@@ -233,11 +242,13 @@ async fn only_the_leader_transfers_leadership() {
         .move_leader(target)
         .await;
     assert_error(refused, Code::FailedPrecondition, "etcdserver: not leader");
+
     cluster.members[leader]
         .maintenance()
         .move_leader(target)
         .await
         .unwrap();
+
     // The response means that the old leader has heard from the new leader, which may not yet have
     // published its own role.
     assert!(!cluster.members[leader].member.is_leader());
@@ -254,13 +265,16 @@ async fn calls_that_require_a_leader_fail_without_one() {
             .insert("hasleader", "true".parse().unwrap());
         request
     };
+
     let (requests, received) = tokio::sync::mpsc::channel(1);
     let request = require_leader(Request::new(ReceiverStream::new(received)));
     let mut stream = survivor.watch().watch(request).await.unwrap().into_inner();
     drop(cluster);
+
     let ended = with_timeout(stream.message()).await;
     assert_error(ended, Code::Unavailable, "etcdserver: no leader");
     drop(requests);
+
     let mut unary = Request::new(get("a"));
     unary
         .metadata_mut()
@@ -270,6 +284,7 @@ async fn calls_that_require_a_leader_fail_without_one() {
         Code::Unavailable,
         "etcdserver: no leader",
     );
+
     let serializable = pb::RangeRequest {
         serializable: true,
         ..get("a")
@@ -286,6 +301,7 @@ async fn fourth_member_joins_a_running_cluster() {
     with_timeout(joined.member.ready()).await;
     assert_eq!(joined.get("a").await.kvs[0].value(), "1");
     assert_eq!(joined.put("a", "2").await.revision, 3);
+
     let list = pb::MemberListRequest { linearizable: true };
     let list = joined
         .cluster()
@@ -308,6 +324,7 @@ async fn learner_serves_only_serializable_reads_until_promoted() {
     let joined = cluster.join(true).await;
     let learner = &cluster.members[joined];
     with_timeout(learner.member.ready()).await;
+
     let text = "etcdserver: rpc not supported for learner";
     assert_error(
         learner.kv().range(get("a")).await,
@@ -319,6 +336,7 @@ async fn learner_serves_only_serializable_reads_until_promoted() {
         Code::FailedPrecondition,
         text,
     );
+
     let list = pb::MemberListRequest {
         linearizable: false,
     };
@@ -327,6 +345,7 @@ async fn learner_serves_only_serializable_reads_until_promoted() {
         Code::FailedPrecondition,
         text,
     );
+
     let status = learner
         .maintenance()
         .status(pb::StatusRequest {})
@@ -334,6 +353,7 @@ async fn learner_serves_only_serializable_reads_until_promoted() {
         .unwrap()
         .into_inner();
     assert!(status.is_learner);
+
     let serializable = pb::RangeRequest {
         serializable: true,
         ..get("a")
@@ -352,6 +372,7 @@ async fn learner_serves_only_serializable_reads_until_promoted() {
         }
     })
     .await;
+
     let promote = pb::MemberPromoteRequest {
         id: learner.member.id(),
     };
@@ -366,6 +387,7 @@ async fn learner_serves_only_serializable_reads_until_promoted() {
         }
     })
     .await;
+
     with_timeout(async {
         while learner.kv().range(get("a")).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -387,6 +409,7 @@ async fn peer_traffic_is_counted() {
                 let line = text.lines().find_map(|line| line.strip_prefix(name));
                 line.map_or(0.0, |value| value.trim().parse().unwrap())
             };
+
             let counted = [
                 format!("etcd_network_peer_sent_bytes_total{{To=\"{peer:x}\"}}"),
                 format!("etcd_network_peer_received_bytes_total{{From=\"{peer:x}\"}}"),
@@ -410,6 +433,7 @@ async fn members_connect_over_unix_sockets() {
         let path = sockets.path().join(name);
         (name.to_owned(), format!("unix://{}", path.display()))
     });
+
     let mut members = Vec::new();
     for (name, url) in &initial {
         let dir = tempfile::tempdir().unwrap();
@@ -418,6 +442,7 @@ async fn members_connect_over_unix_sockets() {
         config.advertise_peer = vec![url.clone()];
         members.push(start(config, dir).await);
     }
+
     for fixture in &members {
         with_timeout(fixture.member.ready()).await;
     }
@@ -439,6 +464,7 @@ async fn restarted_member_is_ready_when_there_is_a_quorum() {
         config.engine = Engine::default();
         restarted.push((config, dir));
     }
+
     let (config, dir) = restarted.remove(0);
     let first = start(config, dir).await;
     let serializable = pb::RangeRequest {
@@ -446,8 +472,10 @@ async fn restarted_member_is_ready_when_there_is_a_quorum() {
         ..get("a")
     };
     with_timeout(first.kv().range(serializable)).await.unwrap();
+
     let early = tokio::time::timeout(Duration::from_secs(1), first.member.ready()).await;
     assert!(early.is_err(), "ready without a quorum");
+
     let (config, dir) = restarted.remove(0);
     let second = start(config, dir).await;
     with_timeout(first.member.ready()).await;
@@ -475,14 +503,17 @@ async fn a_follower_compacts_for_the_whole_cluster_near_its_quota() {
         }
     })
     .await;
+
     if cluster.leader().await == 0 {
         let target_id = cluster.members[1].member.id();
         let mut maintenance = cluster.members[0].maintenance();
         let moved = maintenance.move_leader(pb::MoveLeaderRequest { target_id });
         moved.await.unwrap();
     }
+
     cluster.members[0].member.compact_near_quota();
     reclaim::write_twice_the_quota(&cluster.members[1], &cluster.members[0]).await;
+
     let first = pb::RangeRequest {
         revision: 2,
         ..get("large")

@@ -40,6 +40,7 @@ impl Callers {
             let first_issuer = &self.first_issuer;
             first_issuer.check(identity.issuer(), *is_first).await?;
         }
+
         let own = match sender {
             // Two issuers can have the same subject.
             Some((identity, false)) => format!("{}|{}", identity.issuer(), identity.subject()),
@@ -50,6 +51,7 @@ impl Callers {
             true => own,
             false => self.require_admin(request).map(|()| named.to_owned())?,
         };
+
         let mut checker = Checker::new();
         checker.text(&USER, Some(&user));
         if user.len() > USER_BYTES_MAX {

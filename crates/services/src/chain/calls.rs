@@ -81,11 +81,13 @@ impl<T: Send + 'static> Calls<T> {
         let parent = SpanContext::with_sw8(SpanContext::from_traceparent(traceparent), Some(sw8));
         let span = self.tracer.accept(parent, SpanKind::Internal);
         span.set_name(self.work);
+
         let call = span.clone().scope(async {
             let outcome = timeout(CALL_TIMEOUT, call).await;
             outcome.unwrap_or_else(|_| Err("no answer in time".to_owned()))
         });
         self.rows.insert(row);
+
         let finished = async move {
             Finished {
                 row,
@@ -130,6 +132,7 @@ pub(crate) async fn send(client: WebClient, mut request: Request<Bytes>) -> Outc
         .authority()
         .map(ToString::to_string)
         .unwrap_or_default();
+
     let call = Operation::start(Kind::Call, &host, "");
     if let Some(span) = call.as_ref().and_then(Operation::span) {
         span.set_name("POST");
@@ -140,6 +143,7 @@ pub(crate) async fn send(client: WebClient, mut request: Request<Bytes>) -> Outc
             }
         }
     }
+
     let outcome = client.head_of(request).await;
     if let Some(call) = call {
         let status = outcome.as_ref().map(Response::status);
@@ -161,6 +165,7 @@ mod tests {
     async fn a_call_that_hangs_delays_only_its_own_row() {
         let mut calls = Calls::new(Tracer::default(), "test");
         calls.start(1, (), "", pending());
+
         for row in 2..5 {
             calls.start(row, (), "", ready(Ok(Response::new(()))));
             let results = calls.results().await;
@@ -169,6 +174,7 @@ mod tests {
             );
             assert!(calls.admits(row) && !calls.admits(1));
         }
+
         tokio::time::sleep(CALL_TIMEOUT).await;
         assert!(matches!(
             calls.results().await[..],

@@ -47,6 +47,7 @@ impl FirstIssuer {
             return Ok(());
         }
         self.checked.lock().remove(issuer);
+
         let stored = self.read(is_first.then_some(issuer)).await;
         let stored = stored.map_err(|error| Error::of(&reasons::UNAVAILABLE).with_source(error))?;
         if let Some(stored) = stored.filter(|stored| (stored == issuer) != is_first) {
@@ -56,6 +57,7 @@ impl FirstIssuer {
                 self.key
             )));
         }
+
         self.checked.lock().insert(issuer.to_owned(), is_first);
         Ok(())
     }

@@ -140,6 +140,7 @@ async fn act(shared: &Arc<dyn Queue>, namespace: &str, action: Action) -> Result
                     .map(|stored| stored.end - stored.start)
                     .sum();
                 let published: i64 = partitions.iter().map(|stored| stored.end).sum();
+
                 let groups = groups.into_keys().collect::<Vec<_>>().join(",");
                 rows.push(vec![
                     name,
@@ -169,6 +170,7 @@ async fn act(shared: &Arc<dyn Queue>, namespace: &str, action: Action) -> Result
                         .chars()
                         .take(PAYLOAD_CHARS_MAX)
                         .collect();
+
                     let error = message
                         .headers
                         .remove(dead_letters::ERROR)
@@ -253,6 +255,7 @@ async fn groups(
             groups.extend(selected.map(|group| (name.clone(), group.clone(), topic.lag(group))));
         }
     }
+
     match groups.is_empty() && selection.topic.is_some() {
         true => Err(Error::new(
             404,

@@ -58,6 +58,7 @@ pub(crate) fn idempotency_key(
             Rule::MaxChars(255),
         ],
     );
+
     let value = call.metadata().get("idempotency-key");
     let key = value.and_then(|value| value.to_str().ok());
     if value.is_some() && key.is_none() {

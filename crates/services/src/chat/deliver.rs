@@ -26,6 +26,7 @@ impl Session {
             // `receive` has returned, so the session is ending.
             return pending().await;
         };
+
         loop {
             let permit = self.reserve(&mut reader).await?;
             let Some(message) = self.next_message(&mut reader).await? else {

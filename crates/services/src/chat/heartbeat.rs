@@ -73,6 +73,7 @@ impl Session {
         let mut silent = 0;
         sleep(PING_INTERVAL).await;
         self.activity.take();
+
         loop {
             // If the outbox is full, no ping is needed: reading any message counts as activity.
             let ping = frame(Frame::Ping(Ping {}));

@@ -45,6 +45,7 @@ impl Module for ChatModule {
             // A stream ends at the deadline of its client, if it has one.
             .without_time_limit("/example.ChatService/")
             .connection_limits(ConnectionLimits::GRPC);
+
         let closing = app.closing();
         context.spawn(async move {
             closing.cancelled().await;

@@ -72,6 +72,7 @@ impl Reader {
             if let Some(seq) = self.skipped_to.take() {
                 return Ok(Some(Arc::new(join_notice(self.room.name(), seq))));
             }
+
             // A client can join after a number that is too high. Only `read_page` detects that, so it
             // must be called before this reports the end.
             if self.seq >= until && (self.index.is_some() || !self.page.is_empty()) {
@@ -81,6 +82,7 @@ impl Reader {
                 self.seq = message.seq;
                 return Ok(Some(Arc::new(message)));
             }
+
             if self.index.is_none() {
                 self.read_page().await?;
             } else if let Some(message) = self.read_log() {
@@ -122,12 +124,14 @@ impl Reader {
             self.skip_to(0);
             return Ok(());
         }
+
         if page.trimmed > self.seq {
             self.skip_to(page.trimmed);
         }
         if page.messages.is_empty() {
             self.seq = page.end;
         }
+
         self.page = page.messages;
         if page.is_last {
             self.index = self.log.borrow().index_after(page.end);
@@ -147,6 +151,7 @@ impl Reader {
         if log.end() - index <= UNREAD_MAX {
             self.behind_since = None;
         }
+
         // A message that was read from the store may arrive in the log later.
         let seq = self.seq;
         let mut unread = (index..log.end()).filter_map(|index| Some((index, log.get(index)?)));
@@ -155,6 +160,7 @@ impl Reader {
             self.seq = seq.max(log.last_seq());
             return None;
         };
+
         self.index = Some(index + 1);
         self.seq = message.seq;
         Some(Arc::clone(message))

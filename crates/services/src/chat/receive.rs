@@ -55,6 +55,7 @@ impl Session {
             joined: Some(joined),
             last_seq: 0,
         };
+
         let mut input = pin!(input);
         while let Some(message) = handler.next(input.as_mut()).await {
             let message = match message {
@@ -69,6 +70,7 @@ impl Session {
                     return Err(error.with_message(status.message().to_owned()));
                 }
             };
+
             self.activity.on_message(&message);
             let is_last = matches!(message.frame, Some(Frame::Leave(_)));
             handler.handle(message).await?;
@@ -76,9 +78,11 @@ impl Session {
                 break;
             }
         }
+
         let Some(Membership { room, .. }) = handler.membership else {
             return Ok(());
         };
+
         // The client still gets the messages that were sent before it finished, its own included.
         let end_seq = room.log().borrow().last_seq().max(handler.last_seq);
         let _already_set = self.end_seq.set(end_seq);
@@ -125,6 +129,7 @@ impl MessageHandler<'_> {
         if !message.from.is_empty() {
             validate::sender(&message.from)?;
         }
+
         let reader = self.enter(&message.room, join.after_seq).await?;
         let confirmation = join_notice(&message.room, reader.seq());
         // Before the first message of the room.
@@ -168,8 +173,10 @@ impl MessageHandler<'_> {
             let error = Error::of(&TOO_MANY_MESSAGES);
             return Err(error.with_retry_after(Duration::from_secs(1)));
         }
+
         validate::text(&message.text)?;
         validate::message_id(&message.id)?;
+
         let room = self.identify(&mut message).await?;
         let id = message.id.clone();
         if id.is_empty() {
@@ -178,6 +185,7 @@ impl MessageHandler<'_> {
         if message.sent_at_ms <= 0 {
             message.sent_at_ms = now_ms();
         }
+
         let added = room.add(message).await.map_err(unavailable)?;
         let seq = added.ok_or_else(|| Error::of(&MESSAGE_ID_REUSED))?;
         self.session.service.metrics.received.inc();
@@ -201,12 +209,14 @@ impl MessageHandler<'_> {
             self.start_delivery(reader);
         }
         self.remember_sender(&message.from);
+
         let Some(Membership { room, sender }) = &self.membership else {
             return Err(Error::of(&JOIN_REQUIRED));
         };
         if !message.room.is_empty() && message.room != room.name() {
             return Err(Error::of(&ALREADY_JOINED));
         }
+
         validate::sender(sender)?;
         message.from.clone_from(sender);
         Ok(room.clone())

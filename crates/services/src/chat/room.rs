@@ -88,6 +88,7 @@ impl Rooms {
         if let Some(room) = open.get(name).and_then(Weak::upgrade) {
             return room;
         }
+
         let store = Arc::new(RoomStore::new(self.kv.clone(), &self.namespace, name));
         let (sender, log) = watch::channel(RoomLog::default());
         let task = WatchTask {
@@ -102,6 +103,7 @@ impl Rooms {
             _gauge_guard: GaugeGuard::new(&self.metrics.rooms),
             _task: AbortOnDropHandle::new(spawn(task.run())),
         });
+
         open.insert(name.to_owned(), Arc::downgrade(&room));
         room
     }
@@ -219,6 +221,7 @@ impl WatchTask {
         if has_gone_back || seq < self.log.borrow().last_seq() {
             self.log.send_modify(|log| log.restore(seq));
         }
+
         loop {
             let page = self.store.read_after(seq).await?;
             if page.trimmed > seq {
@@ -247,6 +250,7 @@ impl WatchTask {
         if page.trimmed >= last_seq {
             return Ok(last_seq);
         }
+
         for message in known.iter().rev() {
             if self.store.contains(message).await? {
                 return Ok(message.seq);

@@ -105,12 +105,14 @@ impl RoomStore {
     pub(super) async fn add(&self, message: Message) -> Result<Option<u64>> {
         let key = self.key(&message);
         let text = message.text.clone();
+
         // The room and the position follow from the key.
         let value = Message {
             room: String::new(),
             seq: 0,
             ..message
         };
+
         let existing = request::get(key.clone());
         let response = self
             .txn(TxnRequest {
@@ -122,6 +124,7 @@ impl RoomStore {
         if response.succeeded {
             return Ok(Some(revision(&response)));
         }
+
         let existing = range(&response, 0)
             .kvs
             .first()
@@ -145,6 +148,7 @@ impl RoomStore {
                 ..TxnRequest::default()
             })
             .await?;
+
         let kvs = range(&response, 1).kvs;
         let is_last = kvs.len() < PAGE_MAX;
         let end = match kvs.last() {
@@ -187,6 +191,7 @@ impl RoomStore {
                 ..TxnRequest::default()
             })
             .await?;
+
         let kvs = range(&response, 1).kvs;
         let excess = kvs.len().saturating_sub(HISTORY_MAX);
         let mut modified_at = trimmed(&response).1;
@@ -194,6 +199,7 @@ impl RoomStore {
             let last = oldest.last().map_or(0, seq_of);
             let mut changes = vec![self.put(self.trimmed.clone(), last.to_string().into_bytes())];
             changes.extend(oldest.iter().map(|kv| request::delete(kv.view().key).op()));
+
             let response = self
                 .txn(TxnRequest {
                     // If this fails, another process is deleting the same messages.
@@ -202,6 +208,7 @@ impl RoomStore {
                     ..TxnRequest::default()
                 })
                 .await?;
+
             if !response.succeeded {
                 return Ok(());
             }
@@ -294,6 +301,7 @@ impl RoomStore {
                 }
             }
         };
+
         let result = timeout(STORE_TIMEOUT, attempts).await;
         let response = result.unwrap_or(Err(Error::Deadline))?;
         let revision = revision(&response);

@@ -73,6 +73,7 @@ where
     let (outbox, messages) = mpsc::channel(OUTBOX_MAX + 1);
     let last = outbox.clone().try_reserve_owned();
     let last = last.expect("a new queue has a free place");
+
     let activity = Arc::new(Activity::default());
     let session = Session {
         outbox,
@@ -82,6 +83,7 @@ where
         _gauge_guard: GaugeGuard::new(&service.metrics.clients),
         service: service.clone(),
     };
+
     let has_deadline = Deadline::current().is_some();
     let task = async move {
         let ended = session.run(input, has_deadline).await;
@@ -93,6 +95,7 @@ where
             last.send(message.map(Arc::new));
         }
     };
+
     let task = match RequestContext::current() {
         Some(context) => service.sessions.spawn(context.scope(task).boxed()),
         None => service.sessions.spawn(task.boxed()),

@@ -73,10 +73,12 @@ impl Module for InventoryModule {
             messaging.once("create the example products", products::create_examples);
         }
         messaging.consume(INVENTORY_COMMANDS, Reservations)?;
+
         let products = Products {
             database: database.clone(),
             callers: Callers::of(context.app()),
         };
+
         let ledger = Ledger {
             database,
             key: chain_key(context.app()),

@@ -82,6 +82,7 @@ impl Inventory for Products {
             check_sku(&mut checker, "cursor", &request.cursor);
         }
         checker.finish()?;
+
         let page = ProductRow::select("FROM products WHERE sku > ? ORDER BY sku LIMIT ?");
         let rows = self
             .database
@@ -105,13 +106,16 @@ impl Inventory for Products {
                 price_cents,
             },
         ) = split(request);
+
         note_change("product-put", &sku);
         self.callers.require_admin(&call)?;
+
         let mut checker = Checker::new();
         check_sku(&mut checker, "sku", &sku);
         checker.text(&NAME, name.as_deref());
         checker.integer(&PRICE, price_cents);
         checker.finish()?;
+
         if !self
             .database
             .insert_new(CREATE, values![&sku, name.clone(), price_cents, 0, 0])
@@ -129,12 +133,14 @@ impl Inventory for Products {
         let (call, AddStockRequest { sku, quantity }) = split(request);
         note_change("stock-add", &sku);
         self.callers.require_admin(&call)?;
+
         let mut checker = Checker::new();
         check_sku(&mut checker, "sku", &sku);
         checker.integer(&QUANTITY, quantity);
         let key = idempotency_key(&mut checker, &call, false);
         checker.finish()?;
         self.read(&sku).await?;
+
         let mut tx = self.database.begin().await?;
         if is_new_request(&mut tx, key, &format!("stock/{sku}"), quantity).await? {
             let add = "UPDATE products SET available = available + ?, received = received + ? WHERE sku = ? AND available + ? BETWEEN 0 AND ?";

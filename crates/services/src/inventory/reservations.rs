@@ -100,9 +100,11 @@ async fn sell(tx: &mut Transaction, id: i64, message: &Message) -> Result<Option
     if tx.execute(sell, values![Taken, id, Held, Taken]).await? > 0 {
         return Ok(Some(Reply::Sold));
     }
+
     let Some(items) = detail(message) else {
         return Ok(None);
     };
+
     let is_first = is_first(tx, id).await?;
     let state = match state_of(tx, id).await? {
         None if is_first => take(tx, id, items, Taken).await?,
@@ -114,6 +116,7 @@ async fn sell(tx: &mut Transaction, id: i64, message: &Message) -> Result<Option
         }
         state => state.unwrap_or(Returned),
     };
+
     Ok(match state {
         Held => None,
         Taken => Some(Reply::Sold),

@@ -30,9 +30,11 @@ impl Handler for Inbox {
             },
             now,
         ) = (message.parse()?, now_ms());
+
         let insert = "INSERT INTO order_notifications (user_name, order_id, state, reason, created_ms) VALUES (?, ?, ?, ?, ?)";
         tx.execute(insert, values![user, order_id, state, reason, now])
             .await?;
+
         let webhooks = (1_u32..).zip(&self.url_hashes).map(|(receiver, hash)| {
             values![
                 receiver,
@@ -45,6 +47,7 @@ impl Handler for Inbox {
                 stored_trace()
             ]
         });
+
         tx.signal(SIGNAL);
         tx.insert_rows(
             "order_webhooks (receiver, url_hash, event_id, body, failures, created_ms, due_ms, trace)",

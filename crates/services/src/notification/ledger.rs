@@ -29,10 +29,12 @@ impl Ledger for ResultLedger {
     async fn list(&self, request: Request<ListEntriesRequest>) -> RpcResult<ListEntriesResponse> {
         let (call, ListEntriesRequest { after, limit }) = split(request);
         self.key.check(&call).await?;
+
         // The ids are text. Those of a few days have the same length, and so sort like numbers.
         let page = "FROM order_notifications WHERE order_id > ? ORDER BY order_id LIMIT ?";
         let values = values![after.to_string(), limit.clamp(1, ENTRIES_MAX)];
         let rows = self.database.query(&Notified::select(page), values).await?;
+
         let entry = |row: Notified| Entry {
             order_id: row.order_id.parse().unwrap_or_default(),
             state: match &*row.state {
@@ -43,6 +45,7 @@ impl Ledger for ResultLedger {
         };
         let entries = Notified::all(&rows)?.into_iter().map(entry).collect();
         let mut response = Response::new(ListEntriesResponse { entries });
+
         // Half of the retention leaves room for clocks that differ.
         let since = now_ms() - millis(AGE_MAX.min(self.retention / 2));
         response.metadata_mut().insert(COMPLETE_SINCE, since.into());

@@ -119,10 +119,12 @@ impl Module for NotificationModule {
             app.metrics()
                 .counters("catena_webhook_attempts_total", help, &["result"])?;
         attempts.with_label_values(&["failed"]);
+
         let urls = settings.get(&WEBHOOKS);
         let receivers = webhooks::with_keys(&urls, &settings.get(&WEBHOOK_SECRET));
         let receivers = receivers.map_err(StartError::Setting)?;
         let url_hashes = Vec::from_iter(receivers.iter().map(|(url, _)| webhooks::url_hash(url)));
+
         for (url, keys) in receivers {
             let receiver = Receiver::new(
                 database.clone(),
@@ -131,6 +133,7 @@ impl Module for NotificationModule {
                 attempts.clone(),
                 context.app().tracer(TABLES.owner()),
             );
+
             let receiver = receiver.map_err(|cause| {
                 StartError::Setting(format!("--notification-webhooks: {cause}"))
             })?;
@@ -140,6 +143,7 @@ impl Module for NotificationModule {
                 Box::new(receiver),
             );
         }
+
         let adoption = webhooks::Adoption {
             database: database.clone(),
             url_hashes: url_hashes.clone(),
@@ -149,6 +153,7 @@ impl Module for NotificationModule {
             Schedule::Every(webhooks::ADOPTION_INTERVAL),
             Box::new(adoption),
         );
+
         let retention = settings.get(&RETENTION);
         let expiry = Expiry {
             database: database.clone(),
@@ -160,8 +165,10 @@ impl Module for NotificationModule {
             Box::new(expiry),
         );
         messaging.consume(ORDER_RESULTS, Inbox { url_hashes })?;
+
         let streams = Streams::new(database.clone(), Callers::of(app), app.closing());
         context.spawn(streams.clone().wake_followers());
+
         let ledger = ResultLedger {
             database: database.clone(),
             key: chain_key(app),

@@ -79,6 +79,7 @@ impl Streams {
             self.wakers.iter().for_each(|waker| waker.send_replace(()));
             return last.first().map_or(Ok(0), |row| row.integer(0));
         };
+
         let new =
             &Recipient::select("FROM order_notifications WHERE id > ? ORDER BY id LIMIT 10000");
         let rows = Recipient::all(&self.database.query(new, values![seen]).await?)?;
@@ -92,6 +93,7 @@ impl Streams {
         let read = &Stored::select(
             "FROM order_notifications WHERE user_name = ? AND id > ? ORDER BY id LIMIT ?",
         );
+
         let notification = |row: &Row| {
             let row = Stored::from_row(row)?;
             Ok(Notification {
@@ -103,6 +105,7 @@ impl Streams {
                 time: timestamp(row.created_ms),
             })
         };
+
         self.database
             .query(read, values![user, after, limit as i64])
             .await?
@@ -146,6 +149,7 @@ impl Notifications for Streams {
             parse_id(&mut checker, "cursor", &request.cursor),
         );
         checker.finish()?;
+
         let mut notifications = self.read(&user, after.unwrap_or(0), size + 1).await?;
         let next_cursor = notifications
             .get(size)
@@ -167,11 +171,13 @@ impl Notifications for Streams {
             self.callers.user(&call, &request.user).await?,
             follower_permit()?,
         );
+
         // A browser that reconnects repeats its URL, and adds this header.
         let (last, mut checker) = (call.metadata().get("last-event-id"), Checker::new());
         let last = last.map_or("", |id| id.to_str().unwrap_or("?"));
         let last = parse_id(&mut checker, "Last-Event-ID", last);
         checker.finish()?;
+
         let after = match last.or(request.after) {
             Some(after) => after,
             None => {
@@ -184,6 +190,7 @@ impl Notifications for Streams {
                     .map_or(Ok(0), |row| row.integer(0))?
             }
         };
+
         let start = (self.clone(), user, after, VecDeque::new(), permit);
         let stream =
             stream::try_unfold(start, |(this, user, after, mut page, permit)| async move {

@@ -162,10 +162,12 @@ impl Job for Receiver {
                 self.start_delivery(webhook)?;
             }
         }
+
         let results = self.calls.results().await;
         if results.is_empty() {
             return Ok(self.calls.progress());
         }
+
         let (mut tx, mut last_cause) = (self.database.begin().await?, None);
         for Finished {
             row: id,
@@ -183,6 +185,7 @@ impl Job for Receiver {
                 }
                 Err(cause) => Some(cause),
             };
+
             self.attempts
                 .with_label_values(&[if cause.is_some() {
                     "failed"
@@ -190,6 +193,7 @@ impl Job for Receiver {
                     "delivered"
                 }])
                 .inc();
+
             if cause.is_some() {
                 let later =
                     "UPDATE order_webhooks SET failures = failures + 1, due_ms = ? WHERE id = ?";
@@ -200,6 +204,7 @@ impl Job for Receiver {
                     .await?;
             }
         }
+
         tx.commit().await?;
         if let Some(cause) = last_cause {
             tracing::warn!(

@@ -59,11 +59,13 @@ impl Orders for Api {
         let key = idempotency_key(&mut checker, &call, true).unwrap_or_default();
         let priced = self.price(&mut checker, &request.items).await;
         checker.finish()?;
+
         let error = match self.store(&user, &key, priced).await {
             Ok(Some(order)) => return Ok(Response::new(order.into())),
             Ok(None) => Error::of(&reasons::UNAVAILABLE),
             Err(error) => error,
         };
+
         // A repeated request gets its order even if a new one would be refused now.
         let earlier = self
             .book
@@ -73,10 +75,12 @@ impl Orders for Api {
                 values![user, key],
             )
             .await;
+
         let earlier = earlier
             .ok()
             .and_then(|mut orders| orders.pop())
             .ok_or(error)?;
+
         let requested = request
             .items
             .iter()
@@ -127,6 +131,7 @@ impl Orders for Api {
             sent: 0,
             _permit: follower_permit()?,
         };
+
         let stream = stream::try_unfold(follower, |mut follower| async {
             Ok(follower.next().await?.map(|next| (next, follower)))
         });
@@ -169,6 +174,7 @@ impl Api {
             ));
             return Ok(Vec::new());
         }
+
         let mut lookups = Vec::new();
         for (index, RequestedItem { sku, quantity }) in items.iter().enumerate() {
             let field = format!("items[{index}].sku");
@@ -183,6 +189,7 @@ impl Api {
                     message,
                 ));
             }
+
             if items[..index].iter().any(|earlier| earlier.sku == *sku) {
                 checker.add(Violation::new(
                     field,
@@ -193,6 +200,7 @@ impl Api {
                 lookups.push(async move { (field, *quantity as u32, self.stock.get(sku).await) });
             }
         }
+
         let mut priced = Vec::new();
         for (field, quantity, stock) in join_all(lookups).await {
             match stock? {
@@ -251,9 +259,11 @@ impl Api {
                 .pop()
                 .ok_or_else(not_found);
         }
+
         let mut checker = Checker::new();
         let id = parse_id(&mut checker, "id", &request.id);
         checker.finish()?;
+
         let order = self.book.get(id.ok_or_else(not_found)?).await?;
         order
             .filter(|order| order.user == user)
@@ -290,6 +300,7 @@ impl Follower {
             if is_final(self.order.state()) {
                 return Ok(None);
             }
+
             let wait = async {
                 if has_waited {
                     self.listener.wait(false).await;
@@ -302,6 +313,7 @@ impl Follower {
             self.order = self.book.get(self.order.id).await?.ok_or_else(not_found)?;
             has_waited = true;
         }
+
         self.sent += 1;
         Ok(Some(self.order.after(self.sent)))
     }

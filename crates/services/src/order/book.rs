@@ -160,6 +160,7 @@ impl OrderBook {
                 orders.push(order(&row)?);
             }
         }
+
         // A bucket that is moving can be in two shards.
         orders.sort_by_key(|order| (order.id, std::cmp::Reverse(order.history.len())));
         orders.dedup_by_key(|order| order.id);
@@ -213,6 +214,7 @@ impl OrderBook {
         let before = order(rows.first().ok_or_else(not_found)?)?;
         let mut order = before.clone();
         let action = change(&mut order)?;
+
         if order != before {
             let update = "UPDATE orders SET state = ?, reason = ?, history = ?, is_released = ?, is_refunded = ?, repeats = ?, due_ms = ? WHERE id = ?";
             tx.execute(update, self.changing_values(&order)).await?;
@@ -236,6 +238,7 @@ impl OrderBook {
             format!("[{}]", changes.join(",")),
             order.due_ms(&self.timeouts, now_ms()),
         );
+
         values![
             order.state().as_str_name(),
             &order.reason,
@@ -269,6 +272,7 @@ impl OrderBook {
                 }
             });
         }
+
         order
             .messages(action)?
             .into_iter()
@@ -283,6 +287,7 @@ impl OrderBook {
             .filter(|state| !is_final(*state))
             .map(|state| state.as_str_name())
             .collect();
+
         let mut listener = self.shards.databases()[0].listen("");
         loop {
             let mut counts = Vec::new();
@@ -295,12 +300,14 @@ impl OrderBook {
                     .await;
                 counts.extend(rows.iter().flatten().flat_map(StateCount::from_row));
             }
+
             for state in &open {
                 let counts = counts.iter().filter(|row| row.state == *state);
                 gauge
                     .with_label_values(&[state])
                     .set(counts.map(|row| row.count).sum());
             }
+
             tokio::time::sleep(COUNT_INTERVAL).await;
             if self.shards.databases().len() == 1 {
                 listener.wait_for_write().await;

@@ -61,6 +61,7 @@ impl<'a> Comparison<'a> {
             if !self.reconciler.book.shards.is_available(Bucket::of_id(id)) {
                 continue;
             }
+
             // The order may have been stored, or have moved, after its shard was read.
             if order.is_none() && entries.hold_stock_or_money() {
                 order = self.reconciler.book.get(id).await?;
@@ -68,6 +69,7 @@ impl<'a> Comparison<'a> {
                     entries = self.reader.entries(id).await?;
                 }
             }
+
             match order {
                 Some(order) => {
                     let agrees = self.compare_one(&order, &entries).await?;
@@ -82,12 +84,14 @@ impl<'a> Comparison<'a> {
                 None => {}
             }
         }
+
         for order in self.reader.without_notification(finished).await {
             self.change(&order, &|_| Action::Step).await?;
             let (id, state) = (order.id, order.state().as_str_name());
             let finding = format!("order {id} is {state}; its notification is missing");
             self.add(&finding, Some("notify its user"));
         }
+
         // The scheduled run works a fifth of the time, so that new orders do not wait for it.
         if page_end < end && self.mode.is_scheduled() {
             sleep(begun.elapsed() * 4).await;
@@ -102,10 +106,12 @@ impl<'a> Comparison<'a> {
         let book = &self.reconciler.book;
         let orders = book.read_available(&page, values![after, end]).await?;
         end = orders.get(PAGE - 1).map_or(end, |order| order.id);
+
         let mut records: Records = orders
             .into_iter()
             .map(|order| (order.id, (Some(order), Entries::default())))
             .collect();
+
         for index in 0..2 {
             let listed = self.reader.list(index, after, PAGE).await?;
             end = end.min(listed.get(PAGE - 1).map_or(end, |entry| entry.order_id));
@@ -140,6 +146,7 @@ impl<'a> Comparison<'a> {
             }
             _ => return Ok(true),
         };
+
         self.has_found_damage |= is_final(order.state());
         let (id, state) = (order.id, order.state().as_str_name());
         self.add(&format!("order {id} is {state}; {entries}"), repair);

@@ -45,6 +45,7 @@ pub(super) fn commands() -> Vec<Command> {
             .required(true)
             .help("Id of the order")
     };
+
     let flag = |name, value, help| Arg::new(name).long(name).value_name(value).help(help);
     let order = Command::new("order")
         .about("List and repair orders, and move them between databases")
@@ -136,6 +137,7 @@ pub(super) fn commands() -> Vec<Command> {
                         ),
                 ),
         ]);
+
     let reconcile = Command::new("reconcile")
         .about(
             "Compare all orders with their stock and payments, and repair them; exits with 1 if \
@@ -187,11 +189,13 @@ pub(super) async fn run(
                 .to_owned(),
         ));
     }
+
     let limit = if ["reconcile", "move", "give-up"].contains(&action) {
         LONG_LIMIT
     } else {
         LIMIT
     };
+
     let ctl = Ctl {
         client: OrderOperationsClient::new(balanced_transport(
             app.channel(TABLES.owner())?,
@@ -245,6 +249,7 @@ impl Ctl {
                 .cloned()
                 .unwrap_or_default()
         };
+
         let number = |name| {
             flags
                 .try_get_one::<u32>(name)
@@ -253,6 +258,7 @@ impl Ctl {
                 .copied()
                 .unwrap_or_default()
         };
+
         let state =
             State::from_str_name(&text("state").to_ascii_uppercase()).unwrap_or_default() as i32;
         let (mut client, id) = (self.client.clone(), text("id"));
@@ -262,6 +268,7 @@ impl Ctl {
             state,
             ..FindOrdersRequest::default()
         };
+
         match action {
             "ls" => {
                 let mut orders = Vec::new();
@@ -297,6 +304,7 @@ impl Ctl {
                         shard: number("to"),
                     }))
                     .await?;
+
                 let rows = (1..)
                     .zip(shards.into_inner().buckets)
                     .map(|(shard, buckets): (u32, _)| [shard.to_string(), buckets]);
@@ -323,12 +331,14 @@ impl Ctl {
         for &shard in flags.get_many::<u32>("shards").into_iter().flatten() {
             request.metadata_mut().append(GIVE_UP, shard.into());
         }
+
         let response = self
             .client
             .clone()
             .move_buckets(request)
             .await
             .map_err(failed)?;
+
         match response
             .metadata()
             .get(GIVE_UP)
@@ -351,6 +361,7 @@ impl Ctl {
             .await;
         let report = report.map_err(failed)?.into_inner();
         let (orders, count) = (report.compared_orders, report.findings.len());
+
         let lines: String = report
             .findings
             .iter()
@@ -375,6 +386,7 @@ fn list(orders: &[Order]) -> String {
             .first()
             .and_then(|change| change.time)
             .unwrap_or_default();
+
         let state = order.state().as_str_name().to_owned();
         [
             order.id.clone(),
@@ -397,6 +409,7 @@ fn details(order: &Order) -> String {
             item.price_cents.to_string(),
         ]
     }));
+
     let mut history = vec![["STATE", "SINCE"].map(str::to_owned)];
     history.extend(order.history.iter().map(|change| {
         [
@@ -404,6 +417,7 @@ fn details(order: &Order) -> String {
             change.time.unwrap_or_default().to_string(),
         ]
     }));
+
     [
         list(std::slice::from_ref(order)),
         table(&items),

@@ -44,12 +44,14 @@ impl Intake {
             is_new,
             span: Span::current(),
         };
+
         let shard = self.book.shards.index_of(Bucket::of_id(order.id));
         if self.senders[shard].send(waiting).await.is_ok()
             && let Ok(is_new) = result.await
         {
             return Ok(is_new);
         }
+
         // The batch has failed. Retry this order in its own transaction, which waits if the bucket is moving,
         // and returns an error that concerns only this order.
         let mut tx = self.book.shards.begin(Bucket::of_id(order.id)).await?;

@@ -148,6 +148,7 @@ impl LedgerReader<'_> {
         if orders.is_empty() || self.has_failed[2] || !(self.ledgers.has_notifications)() {
             return Vec::new();
         }
+
         let request = self.request(ListEntriesRequest {
             after: orders[0].id - 1,
             limit: ENTRIES_MAX,
@@ -165,6 +166,7 @@ impl LedgerReader<'_> {
                 return Vec::new();
             }
         };
+
         let since = metadata.get(COMPLETE_SINCE);
         let since = since.and_then(|text| text.to_str().ok()?.parse().ok());
         let cut = listed.entries.get(ENTRIES_MAX as usize - 1);

@@ -124,6 +124,7 @@ impl Module for OrderModule {
             &settings.get(&SHARDS),
         )
         .await?;
+
         let step = settings.get(&STEP_TIMEOUT);
         let book = OrderBook {
             shards: messaging.shards().clone(),
@@ -138,6 +139,7 @@ impl Module for OrderModule {
                 &["state"],
             )?,
         };
+
         let reconciler = Reconciler {
             book: book.clone(),
             ledgers: Ledgers::new(app)?,
@@ -147,9 +149,11 @@ impl Module for OrderModule {
                 &["result"],
             )?,
         };
+
         // A counter that begins at 0 shows its first increase.
         book.transitions.with_label_values(&["MANUAL"]);
         reconciler.findings.with_label_values(&["unresolved"]);
+
         let scheduled = ScheduledRun {
             reconciler: reconciler.clone(),
             next_audit: None,
@@ -160,6 +164,7 @@ impl Module for OrderModule {
             Schedule::Every(step),
             Box::new(scheduled),
         );
+
         messaging.repeat(
             "repeat overdue steps",
             Schedule::Every(step / 4),
@@ -169,6 +174,7 @@ impl Module for OrderModule {
             }),
         );
         messaging.consume(ORDER_REPLIES, book.clone())?;
+
         let open_orders = metrics.gauges(
             "catena_orders",
             "Orders in each state that is not final, in all shards.",
@@ -180,6 +186,7 @@ impl Module for OrderModule {
             messaging.queue(),
             app.queue_url()?.to_owned(),
         ));
+
         let stock = StockCache {
             cache: cache(context)?,
             inventory: InventoryClient::new(app.grpc_client(INVENTORY)?),
@@ -188,6 +195,7 @@ impl Module for OrderModule {
         for writer in writers {
             context.spawn(writer);
         }
+
         let api = Api {
             intake,
             book,
@@ -196,6 +204,7 @@ impl Module for OrderModule {
             callers: Callers::of(app),
             closing: app.closing(),
         };
+
         let service = chain::service(TABLES.owner())
             .grpc(OrdersServer::new(api))
             .grpc(OrderOperationsServer::new(Operations(reconciler)))
@@ -228,6 +237,7 @@ impl Module for OrderModule {
             token,
             ..
         } = &*examples;
+
         let headers = "-H 'content-type: application/json' -H 'idempotency-key: first'";
         let commands = [
             format!(
@@ -273,6 +283,7 @@ async fn announce_queue(app: App, queue: Arc<dyn Queue>, url: String) {
     while queue.is_full().await.is_err() {
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
+
     let file = sqlite_file(&url).and_then(|file| std::path::absolute(file).ok());
     let url = file.map_or_else(
         || parse::without_password(&url),

@@ -35,11 +35,13 @@ impl OrderOperations for Operations {
     async fn find(&self, request: Request<FindOrdersRequest>) -> RpcResult<ListOrdersResponse> {
         let ((call, request), mut checker) = (split(request), Checker::new());
         self.0.ledgers.key.check(&call).await?;
+
         let (size, before) = (
             page_size(&mut checker, request.limit),
             parse_id(&mut checker, "cursor", &request.cursor),
         );
         let id = parse_id(&mut checker, "id", &request.id);
+
         checker.finish()?;
         if let Some(id) = id {
             return Ok(Response::new(page(
@@ -47,6 +49,7 @@ impl OrderOperations for Operations {
                 1,
             )));
         }
+
         let (mut conditions, mut values) = (vec!["id < ?"], values![before.unwrap_or(i64::MAX)]);
         if request.state() != State::Unspecified {
             // The index on `due_ms` finds the open orders.
@@ -57,15 +60,18 @@ impl OrderOperations for Operations {
             });
             values.push(request.state().as_str_name().into());
         }
+
         if !request.user.is_empty() {
             conditions.push("user_name = ?");
             values.push((&request.user).into());
         }
+
         let rest = format!(
             "{} ORDER BY id DESC LIMIT {}",
             conditions.join(" AND "),
             size + 1
         );
+
         if !request.user.is_empty() {
             let orders = self
                 .0
@@ -74,6 +80,7 @@ impl OrderOperations for Operations {
                 .await?;
             return Ok(Response::new(page(orders, size)));
         }
+
         let mut orders = self.0.book.read_all(&rest, values).await?;
         orders.reverse();
         Ok(Response::new(page(orders, size)))
@@ -85,6 +92,7 @@ impl OrderOperations for Operations {
         self.0.ledgers.key.check(&call).await?;
         let id = parse_id(&mut checker, "id", &request.id);
         checker.finish()?;
+
         let id = id.ok_or_else(not_found)?;
         let order = match request.resolve_as() {
             State::Unspecified => self.change(id, &|order| order.retry(now_ms())).await?,
@@ -128,6 +136,7 @@ impl OrderOperations for Operations {
     async fn move_buckets(&self, request: Request<MoveBucketsRequest>) -> RpcResult<Shards> {
         let ((call, request), shards) = (split(request), &self.0.book.shards);
         self.0.ledgers.key.check(&call).await?;
+
         let buckets: Option<Vec<Bucket>> = request.buckets.into_iter().map(Bucket::new).collect();
         let buckets = buckets.ok_or_else(|| {
             Error::of(&reasons::INVALID_PARAM).with_message("buckets are numbered from 0 to 1023")
@@ -138,6 +147,7 @@ impl OrderOperations for Operations {
                 .move_buckets(&buckets, (request.shard as usize).wrapping_sub(1))
                 .await?;
         }
+
         let taken = self.give_up(call.metadata()).await?;
         let describe = |(buckets, problem): (Vec<Bucket>, Option<&str>)| match problem {
             Some(problem) => format!("{} ({problem})", ranges(&buckets))
@@ -145,6 +155,7 @@ impl OrderOperations for Operations {
                 .to_owned(),
             None => ranges(&buckets),
         };
+
         let buckets = shards.overview().await.into_iter().map(describe).collect();
         let mut response = Response::new(Shards { buckets });
         if let Some(taken) = taken {
@@ -168,8 +179,10 @@ impl Operations {
         if lost.is_empty() {
             return Ok(None);
         }
+
         let numbers = Vec::from_iter(lost.iter().map(|shard| (shard + 1).to_string()));
         note_change("order-give-up", &numbers.join(","));
+
         let buckets = Box::pin(self.0.book.shards.give_up(&lost)).await?;
         tracing::warn!(
             buckets = ranges(&buckets),

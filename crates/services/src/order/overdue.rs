@@ -28,11 +28,13 @@ impl Job for OverdueSteps {
             true => self.ledgers.reader().await.ok(),
             false => None,
         };
+
         let mut failed = Vec::new();
         for order in &overdue {
             if failed.contains(&Bucket::of_id(order.id)) {
                 continue;
             }
+
             // In a database that was restored, an order that has ended can look unpaid.
             let expires = match &mut reader {
                 Some(reader) if is_late(order) => reader.shows_as_open(order.id).await,

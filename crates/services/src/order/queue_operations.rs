@@ -52,6 +52,7 @@ pub async fn run_on_order_service(
     {
         return Ok(None);
     }
+
     let json = serde_json::to_string(action).map_err(Error::internal)?;
     let mut request = Request::new(QueueCommand { json });
     *request.metadata_mut() = chain_key(app).metadata().await?;

@@ -79,11 +79,13 @@ impl Reconciler {
             .await?;
         let mut position = Position::first(&rows)?.unwrap_or_default();
         self.book.shards.refresh().await;
+
         let mut comparison = Comparison::begin(self, mode).await?;
         match mode {
             Mode::Scheduled { .. } => self.advance(&mut comparison, &mut position).await?,
             Mode::All { .. } => comparison.compare(0, i64::MAX).await?,
         }
+
         comparison.report_skipped();
         if mode != (Mode::Scheduled { audits: false }) {
             comparison.audit().await?;
@@ -99,16 +101,19 @@ impl Reconciler {
         // Most younger orders are still open.
         at.last_id = Ids::first_at(now_ms() - millis(self.book.timeouts.step));
         comparison.compare(begin, at.last_id).await?;
+
         while std::mem::take(&mut comparison.has_found_damage) && begin > 0 {
             let end = begin;
             begin = self.page_before(end).await?;
             comparison.compare(begin, end).await?;
         }
+
         for _ in 0..SWEEP_PAGES {
             if at.swept_id < begin {
                 at.swept_id = comparison.compare_page(at.swept_id, begin).await?;
             }
         }
+
         if at.swept_id >= begin {
             at.swept_id = 0;
         }
@@ -137,11 +142,13 @@ impl Reconciler {
             &findings
         ];
         tx.execute(insert, row).await?;
+
         if !findings.is_empty() {
             let same = "DELETE FROM order_reconciliations WHERE id = ? AND findings = ?";
             tx.execute(same, values![position.id, findings]).await?;
         }
         tx.commit().await?;
+
         let (all, before) = (("1 = 1", values![]), now - millis(RECORD_RETENTION));
         let deleted = database.delete_older("order_reconciliations", all, before);
         deleted.await.map(drop)
@@ -183,11 +190,13 @@ impl Job for ScheduledRun {
             self.next_audit = Some(Instant::now());
             return Ok(Progress::Idle);
         };
+
         let audits = Instant::now() >= *next_audit;
         if audits {
             // An audit that fails must not keep new orders from being compared.
             *next_audit = Instant::now() + AUDIT_INTERVAL;
         }
+
         let run = self.reconciler.reconcile(Mode::Scheduled { audits });
         let findings = run.await?.findings;
         for finding in findings.iter().filter(|new| !self.known.contains(new)) {

@@ -219,6 +219,7 @@ impl Order {
             quantity: *quantity as i32,
             price_cents: *price_cents,
         };
+
         let change = |(state, ms): &(State, i64)| pb::Change {
             state: *state as i32,
             time: timestamp(*ms),
@@ -303,6 +304,7 @@ mod tests {
             };
             seconds.push(now / 1000);
         }
+
         assert_eq!(seconds[..7], [30, 90, 210, 450, 750, 900, 930]);
         assert_eq!(order.history[1], (State::Cancelling, 900_000));
         assert!((86_400..86_700).contains(&(now / 1000 - 900)));

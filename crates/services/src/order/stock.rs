@@ -53,6 +53,7 @@ impl StockCache {
         let Some(encoded) = cached.value else {
             return Ok(None);
         };
+
         let Product {
             sku,
             price_cents,
@@ -65,6 +66,7 @@ impl StockCache {
             available,
             stale: cached.is_stale,
         };
+
         let asked = Asked::decode(&*encoded).map_err(Error::internal)?;
         Ok(Some((stock, asked)))
     }
@@ -74,6 +76,7 @@ impl StockCache {
             sku: sku.to_owned(),
         });
         request.set_timeout(CALL_TIMEOUT);
+
         let asked = Asked { ms: now_ms() }.encode_to_vec();
         match self
             .inventory

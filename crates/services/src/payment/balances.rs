@@ -48,10 +48,12 @@ impl Payments for Balances {
         let (call, DepositRequest { user, cents }) = split(request);
         note_change("balance-deposit", &user);
         self.callers.require_admin(&call)?;
+
         let (user, mut checker) = (self.callers.user(&call, &user).await?, Checker::new());
         checker.integer(&CENTS, cents);
         let key = idempotency_key(&mut checker, &call, false);
         checker.finish()?;
+
         let mut tx = self.database.begin().await?;
         if is_new_request(&mut tx, key, &format!("deposit/{user}"), cents).await? {
             let add = "UPDATE balances SET cents = cents + ?, deposited = deposited + ? WHERE user_name = ? AND cents + ? BETWEEN 0 AND ?";

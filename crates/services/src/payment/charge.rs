@@ -23,6 +23,7 @@ pub(super) fn audits() -> Vec<Audit> {
     let query = Charge::select(&format!(
         "FROM charges WHERE (state = {taken} AND is_refund_refused = 1) OR (state = {refused} AND attempts > 1) LIMIT 100"
     ));
+
     let describe = |row: &Row| {
         let charge = Charge::from_row(row)?;
         let (user, cents, id) = (charge.user, charge.cents, charge.order_id);
@@ -111,6 +112,7 @@ impl Charge {
             true => stored_trace(),
             false => String::new(),
         };
+
         let values = values![
             self.order_id,
             &self.user,

@@ -39,6 +39,7 @@ impl Handler for Charges {
         {
             return reply.publish(tx, id);
         }
+
         // The barrier forgets a charge after some days, so its row counts too.
         match Charge::lock(tx, id).await? {
             None if is_first => {}
@@ -55,6 +56,7 @@ impl Handler for Charges {
             }
             Some(charge) => return charge.send_reply(tx),
         }
+
         let mut charge = Charge::new(id, user, cents.try_into().map_err(Error::internal)?);
         charge.attempts = again.into();
         self.charge(tx, charge).await
@@ -135,6 +137,7 @@ impl Charges {
             }
             (None, _) => return Reply::Refunded.publish(tx, id),
         };
+
         charge.wants_refund = true;
         if charge.state == Taken && !charge.is_external {
             let give_back = "UPDATE balances SET cents = cents + ? WHERE user_name = ?";

@@ -112,9 +112,11 @@ impl Module for PaymentModule {
                 ));
             }
         }
+
         if settings.get(&EXAMPLES) {
             messaging.once("create the example balance", balances::create_example);
         }
+
         let url = settings.get(&PROVIDER).filter(|url| url != provider::NONE);
         if let Some(url) = &url {
             let provider = Provider::new(
@@ -123,6 +125,7 @@ impl Module for PaymentModule {
                 settings.get(&PROVIDER_TOKEN),
                 context.app().tracer(TABLES.owner()),
             );
+
             let provider = provider
                 .map_err(|cause| StartError::Setting(format!("--payment-provider: {cause}")))?;
             messaging.repeat(
@@ -132,10 +135,12 @@ impl Module for PaymentModule {
             );
         }
         messaging.consume(PAYMENT_COMMANDS, Charges::new(url.is_some()))?;
+
         let balances = Balances {
             database: database.clone(),
             callers: Callers::of(context.app()),
         };
+
         let ledger = Ledger {
             database,
             key: chain_key(context.app()),

@@ -88,12 +88,14 @@ impl Provider {
             },
             charge.order_id,
         );
+
         let mut request = Request::post(format!("{}/{path}", self.url))
             .header(header::CONTENT_TYPE, "application/json")
             .header("idempotency-key", format!("{path}-{id}"));
         if let Some(token) = &self.token {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
         }
+
         let body = json!({"order_id": id.to_string(), "user": charge.user, "cents": charge.cents});
         let request = request
             .body(body.to_string().into())
@@ -158,6 +160,7 @@ async fn finish(tx: &mut Transaction, mut charge: Charge, outcome: Outcome) -> R
             (charge.failures, due_ms) = (failures + 1, retry_due(failures));
         }
     }
+
     charge.save(tx, due_ms).await?;
     match charge.reply() == earlier_reply {
         true => Ok(()),
@@ -175,13 +178,16 @@ impl Job for Provider {
         charges.retain(|charge| self.calls.admits(charge.order_id));
         charges.truncate(self.calls.room());
         count_attempts(&self.database, &charges).await?;
+
         for charge in &charges {
             self.call(charge)?;
         }
+
         let results = self.calls.results().await;
         if results.is_empty() {
             return Ok(self.calls.progress());
         }
+
         let mut tx = self.database.begin().await?;
         for Finished {
             row: id,

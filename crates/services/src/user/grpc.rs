@@ -76,6 +76,7 @@ impl Users for UserStore {
             (age, false) => age.map(Some),
             (None, true) => Some(None),
         };
+
         let patch = UserPatch {
             name: request.name,
             email: request.email,

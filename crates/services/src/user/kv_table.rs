@@ -37,6 +37,7 @@ impl KvTable<'_> {
             email,
             age,
         };
+
         // Ends when the user is written, or when `next_id` finds the address taken.
         loop {
             user.id = self.next_id(&address).await?;
@@ -52,6 +53,7 @@ impl KvTable<'_> {
                 ],
                 failure: Vec::new(),
             };
+
             if self.0.txn(insert).await?.succeeded {
                 return Ok(user);
             }
@@ -70,10 +72,12 @@ impl KvTable<'_> {
             ],
             failure: Vec::new(),
         };
+
         let response = self.0.txn(increment).await?;
         if !response.succeeded {
             return Err(Error::of(&USER_ALREADY_EXISTS));
         }
+
         let id = last_read(&response).map(|kv| kv.view().version);
         id.ok_or_else(|| Error::internal("the store has not returned the last id"))
     }
@@ -100,12 +104,14 @@ impl KvTable<'_> {
                 success: vec![request::put(key.clone(), encode(&new)).op()],
                 failure: vec![request::get(key.clone()).op()],
             };
+
             let (from, to) = (self.address_key(&old.email), self.address_key(&new.email));
             if from != to {
                 update.compare.push(request::absent(to.clone()));
                 update.success.push(request::delete(from).op());
                 update.success.push(request::put(to, id.to_string()).op());
             }
+
             let response = self.0.txn(update).await?;
             if response.succeeded {
                 return Ok(Some(new));

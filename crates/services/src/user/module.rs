@@ -86,6 +86,7 @@ impl Module for UserModule {
             ))
         })?;
         context.app().assign_check("database", NAME);
+
         let outbound = Outbound::default();
         let local = Arc::new(service.local(&outbound));
         context.provide::<dyn user_service_server::UserService>(Local {
@@ -96,11 +97,13 @@ impl Module for UserModule {
             service: local,
             outbound,
         });
+
         let definition = service
             .definition()
             .limits(limits(settings))
             .connection_limits(ConnectionLimits::GRPC);
         context.after_shutdown(service.close());
+
         let served = context.serve_with_documents(
             definition,
             |_| Ok(()),
@@ -136,6 +139,7 @@ impl Module for UserModule {
             address,
             ..
         } = &*examples;
+
         let json = "-H 'content-type: application/json'";
         let alice = r#"{"name":"Alice","email":"alice@example.com","age":30}"#;
         let commands = [

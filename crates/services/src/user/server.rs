@@ -82,6 +82,7 @@ impl UserService {
             registry: app.metrics(),
             metrics: app.request_metrics(),
         };
+
         let namespace = app.namespace();
         let database = Database::open_with_store(database, &TABLES, app.kv(), namespace).await?;
         let identity = app.claim_database(&database, NAME, DATABASE_FLAG).await?;
@@ -96,15 +97,18 @@ impl UserService {
         options
             .health
             .set(DATABASE_CHECK, store.admission().check());
+
         let process = ProcessState::new(
             options.health.clone(),
             options.registry,
             options.metrics.clone(),
         );
+
         // `tests/structure/generated.rs` checks that the descriptors match the files in `proto/`.
         let app = definition(&store)
             .into_chained(&process.with_hosts(options.hosts))
             .expect("the committed descriptors are valid");
+
         let database_check = spawn(check_database(store.clone(), options.health));
         Self {
             app,

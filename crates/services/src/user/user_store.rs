@@ -178,6 +178,7 @@ impl UserStore {
         if patch.email.is_some() {
             checker.text(&fields::EMAIL, patch.email.as_deref());
         }
+
         let age = patch.age.flatten();
         checker.integer(&fields::age(self.age_min), age);
         checker.finish()?;

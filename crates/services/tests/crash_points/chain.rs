@@ -67,6 +67,7 @@ impl Chain {
         let url = |name: &str| format!("sqlite:{}/{name}.db", dir.path().display());
         let mut options = Options::default();
         options.retention = None;
+
         let connect = async || catena_queue::connect(&url("queue"), &options).await;
         let open = |service: Service| {
             let options: SqliteConnectOptions = url(service.module().name()).parse().unwrap();
@@ -78,6 +79,7 @@ impl Chain {
             flags.insert(format!("{name}.database"), url(name));
             flags.insert(format!("{name}.listen"), address(service as usize));
         }
+
         let chain = Self {
             seed,
             random: RefCell::new(random),
@@ -92,6 +94,7 @@ impl Chain {
             dir,
         };
         chain.set("endpoints", &format!("http://{}", address(4)));
+
         // On a busy machine, the renewals of shorter leases would keep the queue's file locked.
         chain.set("queue.lease-time", "5s");
         chain.set("queue.retry-pause", "100ms");
@@ -103,6 +106,7 @@ impl Chain {
         chain.set("notification.webhook-secret", SECRET);
         chain.use_provider(chain.pick(0..2) == 1);
         chain.start_store().await;
+
         let kv = chain.store.borrow().as_ref().unwrap().kv();
         let put = async || {
             kv.put(request::put("/order-chain/v1/default/key", CHAIN_KEY))

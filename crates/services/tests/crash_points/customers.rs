@@ -79,6 +79,7 @@ impl Chain {
                 name: Some(sku.to_owned()),
                 price_cents: Some(price),
             };
+
             let stock = AddStockRequest {
                 sku: sku.to_owned(),
                 quantity: Some(stock),
@@ -90,6 +91,7 @@ impl Chain {
             })
             .await;
         }
+
         let mut payments = PaymentsClient::new(self.channel(Service::Payment));
         for user in USERS {
             let deposit = DepositRequest {
@@ -126,6 +128,7 @@ impl Chain {
             user: basket.user.to_owned(),
         };
         let request = with_header("idempotency-key", &basket.key, order);
+
         let mut orders = OrdersClient::new(self.channel(Service::Order));
         let id = orders
             .place(request)
@@ -134,6 +137,7 @@ impl Chain {
             .id
             .parse()
             .unwrap();
+
         self.accepted.borrow_mut().entry(id).or_insert(Accepted {
             basket: basket.clone(),
             is_cancelled: false,
@@ -178,6 +182,7 @@ impl Chain {
             }
         })
         .await;
+
         self.accepted
             .borrow_mut()
             .get_mut(&id)
@@ -195,6 +200,7 @@ impl Chain {
         plans.extend((0..DECLINED).map(|_| (self.basket(POOR, 0), pause(), None)));
         plans.extend((0..3).map(|_| (self.basket(user(), 2), pause(), None)));
         plans.extend((0..3).map(|cakes| (self.basket(user(), cakes), pause(), Some(pause()))));
+
         let visit = async |(basket, start, cancel_after): (Basket, Duration, Option<Duration>)| {
             sleep(start).await;
             let id = self.place(&basket).await;

@@ -69,6 +69,7 @@ impl Faults {
             late_copies: Vec::new(),
             copies: HashMap::new(),
         };
+
         Self {
             state: Mutex::new(state),
             released: CancellationToken::new(),
@@ -146,6 +147,7 @@ impl State {
             *made += count;
             self.late_copies.extend(vec![delivery.clone(); count]);
         }
+
         let is_idle = batch.is_empty();
         let is_due = |copy: &mut Delivery| {
             copy.message.topic == topic && (is_idle || self.random.random_bool(0.5))

@@ -90,6 +90,7 @@ impl Instance {
             }));
             runtime.shutdown_background();
         });
+
         let instance = Self {
             runtime: handle,
             killed,
@@ -124,20 +125,24 @@ async fn host(service: Service, flags: &Flags, faults: Arc<Faults>) -> Result<Ho
     for module in MODULES {
         module::declare(module, &mut values);
     }
+
     for (name, text) in flags {
         assert!(values.get(name).is_some(), "{name} is not a setting");
         values.set(name, text, Source::Flag, name);
     }
+
     let app = App::new(settings.with_values(&values)?)?;
     let duration = |name| catena_text::duration(values.text(name)).unwrap();
     let mut options = Options::default();
     options.lease_time = duration("queue.lease-time");
     options.retention = Some(duration("queue.retention"));
     options.max_bytes = values.text("queue.max-bytes").parse().unwrap();
+
     let queue = catena_queue::connect(values.text("queue.url"), &options).await;
     let queue = queue.map_err(StartError::Setting)?;
     app.use_queue(Arc::new(FaultyQueue { queue, faults }), SYSTEM)
         .await?;
+
     let host = Host::new(app, values, &MODULES, log, |_| Vec::new());
     host.start(service.module()).await?;
     Ok(host)

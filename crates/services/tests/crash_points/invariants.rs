@@ -63,6 +63,7 @@ impl Chain {
         if !self.faults.state().late_copies.is_empty() {
             return Err("copies wait".to_owned());
         }
+
         for (service, topic) in Service::ALL.into_iter().zip(TOPICS) {
             let state = self.queue.topic(topic).await;
             let state = state
@@ -77,9 +78,11 @@ impl Chain {
                 }
             }
         }
+
         if self.count(Payment, "charges WHERE due_ms > 0").await > 0 {
             return Err("calls to the provider wait".to_owned());
         }
+
         match self.count(Notification, "order_webhooks").await {
             0 => Ok(()),
             count => Err(format!("{count} webhooks wait")),
@@ -93,11 +96,13 @@ impl Chain {
         let states: BTreeMap<i64, String> = states.into_iter().collect();
         check_states(&orders, &states);
         self.check_notifications(&orders, &states).await;
+
         let mut confirmed = orders.clone();
         confirmed.retain(|id, _| states[id] == "CONFIRMED");
         self.check_stock(&confirmed).await;
         self.check_money(&orders, &confirmed).await;
         assert_eq!(*self.mocks.errors.lock(), [""; 0], "invalid requests");
+
         for (service, topic) in Service::ALL.into_iter().zip(TOPICS) {
             let group = service.module().registered_name();
             let count =
@@ -105,6 +110,7 @@ impl Chain {
             let dead = eventually("dead letters are counted", count).await;
             assert_eq!(dead, 0, "dead letters of {topic}");
         }
+
         let report = self.reconcile(true).await;
         assert_eq!(report.findings, [""; 0]);
         assert_eq!(report.compared_orders as usize, orders.len());
@@ -135,8 +141,10 @@ impl Chain {
             );
             let reserved: Vec<(i64, i64, i64)> = self.rows(Inventory, &read).await;
             assert_eq!(reserved, sold, "only confirmed orders may hold {sku}");
+
             let left = stock - sold.iter().map(|(_, quantity, _)| quantity).sum::<i64>();
             assert!(left >= 0, "{sku} was sold twice");
+
             let read = format!("SELECT available FROM products WHERE sku = '{sku}'");
             let available: Vec<(i64,)> = self.rows(Inventory, &read).await;
             assert_eq!(available, [(left,)], "the stock of {sku} must add up");
@@ -153,6 +161,7 @@ impl Chain {
             .map(|(id, order)| (*id, order.basket.cents(), TAKEN))
             .collect();
         assert_eq!(charges, paid, "exactly the confirmed orders must be paid");
+
         let has_provider = !self.setting("payment.provider").is_empty();
         for user in USERS {
             let own = confirmed.values().map(|order| &order.basket);
@@ -162,6 +171,7 @@ impl Chain {
             let balance: Vec<(i64,)> = self.rows(Payment, &read).await;
             assert_eq!(balance, [(left,)], "the balance of {user} must add up");
         }
+
         let mut at_provider: BTreeMap<i64, i64> = BTreeMap::new();
         for call in self.mocks.calls.lock().values() {
             let id = call.body["order_id"].as_str().unwrap().parse().unwrap();
@@ -173,6 +183,7 @@ impl Chain {
                 cents
             };
         }
+
         let kept = at_provider.into_iter().filter(|(_, cents)| *cents != 0);
         let kept: Vec<_> = kept.map(|(id, cents)| (id, cents, TAKEN)).collect();
         let expected = if has_provider { paid } else { Vec::new() };
@@ -186,6 +197,7 @@ fn check_states(orders: &Orders, states: &BTreeMap<i64, String>) {
         orders.keys().eq(states.keys()),
         "exactly the accepted orders must exist: {orders:?}, {states:?}"
     );
+
     for (
         id,
         Accepted {

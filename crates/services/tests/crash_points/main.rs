@@ -57,6 +57,7 @@ fn main() -> ExitCode {
         provider::EXTENDED_CASES,
         restores::EXTENDED_CASES,
     ];
+
     let (seeds, cases) = match env::var("CATENA_CRASH_SEEDS") {
         Ok(text) => (
             (text.parse().ok().filter(|seeds| *seeds > 0))
@@ -66,6 +67,7 @@ fn main() -> ExitCode {
         Err(_) if framework::is_extended() => (2, [&repairs[..], &extended].concat()),
         Err(_) => (1, [&crashes[..], &repairs].concat()),
     };
+
     let mut suite = Suite::with_threads(THREADS);
     for seed in 1..=seeds {
         for case in cases.iter().copied().flatten() {

@@ -101,11 +101,13 @@ async fn handle(
     let order = body["order_id"].as_str().unwrap().to_owned();
     let message = [Message::new(&path, &order, text.clone())];
     mocks.faults.pass(Moment::BeforeCall, &message).await;
+
     let failure = mocks.failures.lock().get(&path).copied();
     mocks.requests.lock().insert((path.clone(), order.clone()));
     if let Some(status) = failure {
         return status;
     }
+
     let is_refused = body["user"] == POOR || mocks.failures.lock().contains_key("charges");
     let is_charged = !mocks.calls_of("charges", &order).is_empty();
     let (key, is_valid) = match &*path {
@@ -120,9 +122,11 @@ async fn handle(
             (id, is_valid)
         }
     };
+
     if !is_valid {
         mocks.errors.lock().push(format!("{path}: {text}"));
     }
+
     let count = 0;
     let call = Call { path, body, count };
     mocks.calls.lock().entry(key).or_insert(call).count += 1;

@@ -42,19 +42,23 @@ async fn a_changed_charge_is_flagged_and_resolved(chain: &Chain) {
         chain.count(Order, "orders WHERE state = 'CONFIRMED'").await,
         1
     );
+
     let report = chain.reconcile(false).await;
     assert!(
         report.findings[0].starts_with(&format!("order {id} is")),
         "{report:?}"
     );
+
     let flagged = "orders WHERE state = 'MANUAL' AND reason = 'MISMATCH'";
     assert_eq!(chain.count(Order, flagged).await, 1);
+
     let refusal = chain.resolve(id, State::Confirmed, false).await.unwrap();
     assert!(refusal.contains("amounts differ"), "{refusal}");
     chain
         .execute(Payment, "UPDATE charges SET cents = cents - 1")
         .await;
     chain.resolve(id, State::Confirmed, false).await;
+
     let resolved = "orders WHERE state = 'CONFIRMED' AND reason = 'RESOLVED'";
     assert_eq!(chain.count(Order, resolved).await, 1);
 }
@@ -66,17 +70,20 @@ async fn scheduled_runs_skip_no_order(chain: &Chain) {
     chain.start().await;
     let id = chain.place(&chain.basket(USERS[0], 0)).await;
     chain.settle().await;
+
     let others = format!(
         "WITH RECURSIVE numbers(n) AS (SELECT -1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1200)
         INSERT INTO orders SELECT {id} + 1024 * n, {id} % 1024, 'other', n, IIF(n < 0, 'PENDING', 'REJECTED'), '', '[]',
         IIF(n < 0, '[[1,0]]', '[[1,0],[5,0]]'), 0, 0, 0, 0 FROM numbers WHERE n <> 0"
     );
     chain.execute(Order, &others).await;
+
     let passed = format!("order_reconciliations WHERE last_id > {id} + 1024 * 1200");
     until("no order is new", async || {
         chain.count(Order, &passed).await > 1
     })
     .await;
+
     for _ in 0..2 {
         let change = |cents| format!("UPDATE charges SET cents = cents + {cents}");
         chain.execute(Payment, &change(1)).await;
@@ -85,6 +92,7 @@ async fn scheduled_runs_skip_no_order(chain: &Chain) {
         chain.resolve(id, State::Confirmed, false).await;
         chain.wait_for_state(id, "CONFIRMED").await;
     }
+
     let delete = "DELETE FROM orders WHERE user_name = 'other'";
     chain.execute(Order, delete).await;
 }
@@ -109,16 +117,19 @@ async fn a_charge_without_an_order_is_reported(chain: &Chain) {
     chain.start().await;
     let id = chain.place(&chain.basket(USERS[0], 0)).await - 1;
     chain.settle().await;
+
     let insert = format!(
         "INSERT INTO charges (order_id, user_name, cents, state, is_external, wants_refund, failures, due_ms)
         VALUES ({id}, 'ann', 700, {TAKEN}, 1, 0, 0, 0)"
     );
     chain.execute(Payment, &insert).await;
+
     let report = chain.reconcile(false).await;
     let finding = format!(
         "order {id} does not exist, but its reservation is missing, and its charge is TAKEN 700: needs a person"
     );
     assert_eq!((report.findings, report.unresolved), (vec![finding], 1));
+
     chain
         .execute(
             Payment,
@@ -179,6 +190,7 @@ async fn a_poison_message_blocks_only_its_key_and_is_replayed(chain: &Chain) {
 async fn an_oversized_message_is_set_aside(chain: &Chain) {
     chain.set("queue.attempts", "2");
     chain.start().await;
+
     let encoded = Message::new("order-results", USERS[0], vec![0; 300_000]).encode();
     let hex: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
     let park = format!(
@@ -187,10 +199,12 @@ async fn an_oversized_message_is_set_aside(chain: &Chain) {
     );
     chain.execute(Notification, &park).await;
     chain.place(&chain.basket(USERS[0], 0)).await;
+
     until("the user is notified", async || {
         chain.count(Notification, "order_notifications").await == 1
     })
     .await;
+
     let kept = "catena_parked WHERE consumer LIKE '%/oversized'";
     assert_eq!(chain.count(Notification, kept).await, 1);
     chain
@@ -214,13 +228,16 @@ async fn tables_shrink_after_their_retention(chain: &Chain) {
         }
         sizes
     };
+
     chain.start().await;
     chain.shop().await;
     chain.settle().await;
     assert!(!sizes().await.contains(&0));
+
     chain.set("queue.retention", "1s");
     chain.set("queue.barrier-retention", "1s");
     chain.crash_all().await;
+
     eventually("the queue and the barriers are empty", async || {
         let sizes = sizes().await;
         sizes
@@ -230,6 +247,7 @@ async fn tables_shrink_after_their_retention(chain: &Chain) {
             .ok_or(sizes)
     })
     .await;
+
     let database = chain.queue.database().unwrap();
     let read = async || {
         database
@@ -254,11 +272,13 @@ async fn a_full_queue_refuses_orders(chain: &Chain) {
     chain.set("queue.max-bytes", "200000");
     chain.start().await;
     chain.place(&chain.basket(USERS[0], 0)).await;
+
     let ballast = [Message::new("ballast", "key", vec![0; 200_000])];
     eventually("the queue is full", async || {
         chain.queue.publish(&ballast).await
     })
     .await;
+
     let refused = chain.place_until_refused("QUEUE_FULL").await;
     eventually("the ballast is consumed", async || {
         let mut subscription = chain.queue.subscribe("ballast", "test").await?;

@@ -94,10 +94,12 @@ pub(crate) async fn shop_with(
     } else {
         CONFIRMED_MIN
     };
+
     chain
         .faults
         .set_trap(moment, pattern, chain.pick(0..certain));
     chain.start().await;
+
     let strike = async {
         let message = chain.faults.trapped().await;
         fault(&message).await;
@@ -136,6 +138,7 @@ async fn p01_before_the_order_commits(chain: &Chain) {
         .begin_with("BEGIN IMMEDIATE")
         .await
         .unwrap();
+
     let strike = async {
         until("a request has asked for a price", async || {
             chain.calls(Inventory, "GetProduct").await > 0.0
@@ -178,6 +181,7 @@ async fn p05_relay_paused_past_its_lease(chain: &Chain) {
         "127.0.0.1:0",
     );
     let _second = chain.instance(service).await;
+
     // An instance that is frozen within a transaction keeps the lock of its SQLite file. Then it
     // must run for a moment.
     eventually("another relay has taken over", async || {
@@ -248,9 +252,11 @@ async fn p10_payment_after_the_provider(chain: &Chain) {
     chain.use_provider(true);
     chain.faults.set_trap(AfterCall, Pattern("charges", ""), 0);
     chain.start().await;
+
     let id = chain.place(&chain.basket(USERS[0], 1)).await;
     chain.faults.trapped().await;
     chain.kill(Payment);
+
     // If this test is so slow that the call times out, its repetition is recorded in time.
     let is_unknown = chain
         .count(Payment, &format!("charges WHERE state = {HELD}"))
@@ -261,6 +267,7 @@ async fn p10_payment_after_the_provider(chain: &Chain) {
     }
     join!(chain.revive(Payment), chain.shop());
     chain.settle().await;
+
     let charges = chain.mocks.calls_of("charges", &id.to_string());
     assert!(
         matches!(&charges[..], [only] if only.count > 1),
@@ -306,10 +313,12 @@ async fn p14_after_the_release_before_the_refund(chain: &Chain) {
     chain.faults.set_trap(AfterReceive, SELL, 0);
     chain.faults.state().losing = Some(REFUND);
     chain.start().await;
+
     let id = chain.place(&chain.basket(USERS[0], 1)).await;
     chain.faults.trapped().await;
     assert!(chain.cancel(id).await);
     chain.faults.release();
+
     let strike = async {
         wait_for_row(
             chain,
@@ -317,6 +326,7 @@ async fn p14_after_the_release_before_the_refund(chain: &Chain) {
             &format!("reservations WHERE order_id = {id} AND state = {RETURNED}"),
         )
         .await;
+
         until("the refund is lost", async || {
             let is_lost = chain
                 .faults
@@ -328,6 +338,7 @@ async fn p14_after_the_release_before_the_refund(chain: &Chain) {
         })
         .await;
         chain.kill(Order);
+
         let charge = format!("charges WHERE order_id = {id} AND state = {TAKEN}");
         assert_eq!(chain.count(Payment, &charge).await, 1);
         chain.faults.state().losing = None;
@@ -371,13 +382,16 @@ async fn p17_during_the_reconciliation(chain: &Chain) {
     chain.start().await;
     chain.shop().await;
     chain.settle().await;
+
     let restore = format!(
         "UPDATE products SET available = available - (SELECT SUM(quantity) FROM reservations WHERE sku = 'tea' AND state = {RETURNED}) WHERE sku = 'tea';
         UPDATE reservations SET state = {HELD} WHERE sku = 'tea' AND state = {RETURNED}"
     );
     chain.execute(Inventory, &restore).await;
+
     let report = chain.reconcile(true).await;
     assert!(report.findings.len() >= DECLINED, "{report:?}");
+
     let (before, frozen) = (
         chain.calls(Inventory, "Ledger/List").await,
         chain.freeze(Payment).await,
@@ -388,6 +402,7 @@ async fn p17_during_the_reconciliation(chain: &Chain) {
             .reconcile(as_operator(ReconcileRequest { dry_run: false }))
             .await
     });
+
     let strike = async {
         let has_read = async || chain.calls(Inventory, "Ledger/List").await > before;
         until("the run has read the reservations", has_read).await;
@@ -399,8 +414,10 @@ async fn p17_during_the_reconciliation(chain: &Chain) {
     }
     drop(frozen);
     assert_eq!(chain.count(Order, "order_reconciliations").await, 0);
+
     chain.set("order.step-timeout", "1s");
     chain.revive(Order).await;
+
     let held = format!("reservations WHERE state = {HELD}");
     until("the stock is returned", async || {
         chain.count(Inventory, &held).await == 0
@@ -423,10 +440,12 @@ async fn p18_queue_down(chain: &Chain) {
     )
     .await;
     chain.place(&chain.basket(USERS[0], 0)).await;
+
     until("a relay has failed", async || {
         chain.faults.state().refused_publishes > 0
     })
     .await;
+
     sleep(Duration::from_secs(if chain.seed.is_multiple_of(10) {
         60
     } else {
@@ -478,9 +497,11 @@ async fn p20_database_read_only(chain: &Chain) {
         async |_| {},
     )
     .await;
+
     let url = chain.setting("order.database");
     chain.set("order.database", &format!("{url}?mode=ro"));
     chain.crash(Order).await;
+
     let refused = chain.place_until_refused("DB_NOT_WRITABLE").await;
     chain.set("order.database", &url);
     chain.crash(Order).await;
@@ -499,6 +520,7 @@ async fn p21_all_services_at_once(chain: &Chain) {
         async |_| chain.crash_all().await,
     )
     .await;
+
     let url = chain.setting("order.database");
     let level = eventually("the setting is read", async || {
         let database = Database::connect(&url, &Tables::new("test", &[])).await;

@@ -57,6 +57,7 @@ async fn an_order_resolved_during_an_outage_keeps_nothing(chain: &Chain) {
     chain.set("order.step-timeout", "1s");
     chain.mocks.fail("charges", 503);
     chain.start().await;
+
     let id = chain.place(&chain.basket(USERS[0], 3)).await;
     chain.wait_for_request("charges", id).await;
     for state in ["CANCELLING", "MANUAL"] {
@@ -64,16 +65,20 @@ async fn an_order_resolved_during_an_outage_keeps_nothing(chain: &Chain) {
         chain.wait_for_state(id, state).await;
     }
     chain.expect_cancelled(id);
+
     let refusal = chain.resolve(id, State::Confirmed, false).await.unwrap();
     assert!(refusal.contains("resolve it as cancelled"), "{refusal}");
+
     // The provider has not refused a refund, so a person cannot have settled it.
     chain.resolve(id, State::Cancelled, true).await;
     chain.wait_for_state(id, "CANCELLING").await;
+
     let returned = format!("reservations WHERE state = {RETURNED}");
     until("the cakes are back", async || {
         chain.count(Inventory, &returned).await > 0
     })
     .await;
+
     let next = chain.place(&chain.basket(USERS[1], 3)).await;
     chain.mocks.recover("charges");
     chain.wait_for_state(next, "CONFIRMED").await;
@@ -121,14 +126,17 @@ async fn a_refused_refund_needs_a_person(chain: &Chain) {
     chain.mocks.fail("refunds", final_refusal(chain));
     chain.faults.set_trap(Moment::AfterReceive, sell, 0);
     chain.start().await;
+
     let id = chain.place(&chain.basket(USERS[0], 1)).await;
     chain.faults.trapped().await;
     assert!(chain.cancel(id).await);
+
     chain.faults.release();
     chain.wait_for_state(id, "MANUAL").await;
     chain.drain().await;
     let refused = "orders WHERE reason = 'REFUND_REFUSED'";
     assert_eq!(chain.count(Order, refused).await, 1);
+
     if chain.seed.is_multiple_of(2) {
         chain.mocks.recover("refunds");
         chain.resolve(id, State::Cancelled, false).await;

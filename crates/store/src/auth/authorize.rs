@@ -89,6 +89,7 @@ impl<'a> Sender<'a> {
             Identity::Signed(login) => login.auth_revision < auth.revision,
             _ => false,
         };
+
         Ok(Self {
             leases,
             name,

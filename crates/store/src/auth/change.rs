@@ -246,6 +246,7 @@ impl Update<'_> {
         let has_keys = !key.is_empty() && !Interval::new(key, end).is_empty();
         let is_valid = has_keys && Type::try_from(perm_type).is_ok();
         ensure(is_valid, AuthError::InvalidManagement)?;
+
         let mut permissions = self.state.role(role)?.key_permission.clone();
         let mut is_new = true;
         for granted in &mut permissions {
@@ -254,6 +255,7 @@ impl Update<'_> {
                 is_new = false;
             }
         }
+
         if is_new {
             // The keys are copied, because they may share the memory of a whole log entry.
             let permission = authpb::Permission {
@@ -264,6 +266,7 @@ impl Update<'_> {
             let position = permissions.partition_point(|granted| granted.key <= key);
             permissions.insert(position, permission);
         }
+
         self.store_role(role, permissions);
         Ok(())
     }

@@ -33,6 +33,7 @@ impl KeyRanges {
     pub(super) fn new(mut intervals: Vec<Interval>) -> Self {
         intervals.retain(|interval| !interval.is_empty());
         intervals.sort_unstable_by(|a, b| a.start.cmp(&b.start));
+
         let mut ranges: Vec<Range> = Vec::new();
         for Interval { start, end } in intervals {
             let end = match end {

@@ -178,6 +178,7 @@ impl AuthState {
                 .map(|grant| Interval::new(&grant.key, &grant.range_end));
             KeyRanges::new(granted.collect())
         };
+
         let user = User {
             is_root: record.has_role(ROOT),
             readable: ranges(Type::Read),
@@ -199,10 +200,12 @@ impl AuthState {
         if !self.is_used() {
             return Vec::new();
         }
+
         let mut records = Vec::new();
         for (key, value) in self.tokens.records().chain(self.status_records()) {
             records.push((Bucket::Auth, key, value));
         }
+
         for role in self.roles.values() {
             let value = role.encode_to_vec().into();
             records.push((Bucket::AuthRoles, role.name.clone(), value));

@@ -99,6 +99,7 @@ mod tests {
             user: "alice".into(),
             auth_revision: 2,
         };
+
         let mut tokens = Tokens::default();
         for expires_at in 0..=TOKENS_MAX as u64 {
             tokens.insert(&id(expires_at), &login, 0);

@@ -140,6 +140,7 @@ impl<F: FileEngine> OnlineDefrag<F> {
                     self.engine.load_full().view()?,
                 )
             };
+
             replay_copied(new, &batches, &cursor)?;
             let Some((bucket, pairs)) = cursor.next(view.as_ref(), CHUNK_BYTES)? else {
                 return Ok(());
@@ -166,14 +167,17 @@ impl<F: FileEngine> OnlineDefrag<F> {
             };
             replay_all(&new, &batches)?;
         }
+
         let mut write_log = self.write_log.lock();
         write_log.check()?;
+
         let batches = self.take_batches(&mut write_log);
         replay_all(&new, &batches)?;
         new.wait_until_durable()?;
         new.promote()
             .inspect_err(|_| write_log.switch_failed = true)?;
         let old = self.engine.swap(Arc::new(new));
+
         // Closing the old files takes time, so the lock is released first.
         drop(write_log);
         drop(old);

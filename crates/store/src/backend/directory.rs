@@ -49,12 +49,14 @@ pub(super) fn check_or_create(engine: Engine, disk: &dyn Disk, dir: &Path) -> Re
     if disk.exists(&path) {
         return check(engine, &path, &read_text(disk, &path)?);
     }
+
     for (name, what) in ENGINE_FILES {
         if disk.exists(&dir.join(name)) {
             let what = what.to_owned();
             return Err(Fatal::Damaged { path, what });
         }
     }
+
     if disk.exists(&dir.join(ETCD_FILE)) {
         return Err(Fatal::Engine(format!(
             "{} contains the data of an etcd, which catena cannot open: take a snapshot with \
@@ -65,6 +67,7 @@ pub(super) fn check_or_create(engine: Engine, disk: &dyn Disk, dir: &Path) -> Re
     if engine == Engine::Memory {
         return Ok(());
     }
+
     disk.create_dir_all(dir)
         .map_err(|error| io_error(dir, error))?;
     sync_ancestors(disk, dir)?;
@@ -115,6 +118,7 @@ fn check(engine: Engine, path: &Path, marker: &str) -> Result<(), Fatal> {
             ),
         });
     };
+
     if found_engine != engine {
         let dir = path.parent().unwrap_or(path).display();
         return Err(Fatal::Engine(format!(
@@ -125,6 +129,7 @@ fn check(engine: Engine, path: &Path, marker: &str) -> Result<(), Fatal> {
             engine.name(),
         )));
     }
+
     let known = newest_format(engine);
     if !(1..=known).contains(&format) {
         return Err(Fatal::Format {

@@ -79,6 +79,7 @@ impl MetaPage {
             overflow: 0,
         };
         header.encode(out);
+
         let start = out.len();
         out.put_u32_le(MAGIC);
         out.put_u32_le(VERSION);
@@ -89,6 +90,7 @@ impl MetaPage {
         out.put_u64_le(self.freelist);
         out.put_u64_le(self.high_water);
         out.put_u64_le(self.transaction);
+
         let checksum = fnv1a(&out[start..]);
         out.put_u64_le(checksum);
         out.resize(end, 0);
@@ -101,12 +103,15 @@ impl MetaPage {
         if fnv1a(body) != checksum.get_u64_le() {
             return None;
         }
+
         let mut body = body;
         if body.get_u32_le() != MAGIC || body.get_u32_le() != VERSION {
             return None;
         }
+
         let page_bytes = body.get_u32_le();
         body.advance(4);
+
         let root = body.get_u64_le();
         body.advance(8);
         Some(Self {

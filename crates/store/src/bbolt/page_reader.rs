@@ -67,9 +67,11 @@ impl PageReader {
                 "reference to page {id}, which does not exist"
             )));
         }
+
         let page_bytes = u64::from(self.meta.page_bytes);
         let mut header = [0; HEADER_BYTES];
         self.file.read_exact_at(&mut header, id * page_bytes)?;
+
         let header =
             PageHeader::decode(&header).ok_or_else(|| malformed("a page has no header"))?;
         let pages = u64::from(header.overflow) + 1;
@@ -81,9 +83,11 @@ impl PageReader {
                 "page {id} spans {pages} pages, which is too many"
             )));
         }
+
         if let Some(visited) = visited {
             visited.mark(id, pages)?;
         }
+
         let mut bytes = vec![0; (pages * page_bytes) as usize];
         self.file.read_exact_at(&mut bytes, id * page_bytes)?;
         Ok((header, bytes))
@@ -115,6 +119,7 @@ impl PageReader {
         if depth == DEPTH_MAX {
             return Err(malformed(format!("the tree is too deep at page {id}")));
         }
+
         let (header, page) = self.read(id, visited)?;
         let count = usize::from(header.count);
         match header.kind {
@@ -125,6 +130,7 @@ impl PageReader {
                     let (key, child) = page::branch_element(&page, index)?;
                     check_key(key, bounds, last)?;
                     last = Some(key);
+
                     let next = match index + 1 {
                         next if next < count => Some(page::branch_element(&page, next)?.0),
                         _ => bounds.1,
@@ -132,6 +138,7 @@ impl PageReader {
                     if next.is_some_and(|next| next <= from) {
                         continue;
                     }
+
                     let walked =
                         self.walk_page(child, from, (key, next), depth + 1, visited, visit);
                     if walked? == Visit::Stop {
@@ -176,10 +183,12 @@ impl PageReader {
         if self.meta.freelist == NO_FREELIST {
             return Ok(());
         }
+
         let (header, page) = self.read(self.meta.freelist, &mut Some(visited))?;
         if header.kind != FREELIST {
             return Err(malformed("the freelist page has another kind"));
         }
+
         let mut ids = &page[HEADER_BYTES..];
         let count = match header.count {
             0xFFFF if ids.len() >= 8 => ids.get_u64_le(),
@@ -188,6 +197,7 @@ impl PageReader {
         if count > ids.len() as u64 / 8 {
             return Err(malformed("the freelist is longer than its page"));
         }
+
         for _ in 0..count {
             visited.mark(ids.get_u64_le(), 1)?;
         }

@@ -56,6 +56,7 @@ impl Reader {
             }
             check_digest(file.as_ref(), len)?;
         }
+
         let len = if has_digest {
             len - DIGEST_BYTES as u64
         } else {
@@ -63,12 +64,14 @@ impl Reader {
         };
         let meta = find_meta(file.as_ref(), len)?;
         let pages = PageReader { file, meta };
+
         let mut visited = VisitedPages::new(meta.high_water);
         let mut buckets = BTreeMap::new();
         pages.walk(meta.root, &[], &mut Some(&mut visited), &mut |element| {
             buckets.insert(element.key.to_vec(), BucketRoot::of(element)?);
             Ok(Visit::Continue)
         })?;
+
         let reader = Self { pages, buckets };
         for root in reader.buckets.values() {
             reader
@@ -120,6 +123,7 @@ fn check_digest(file: &dyn File, len: u64) -> Result<(), Error> {
     let mut expected = [0; DIGEST_BYTES];
     let end = len - DIGEST_BYTES as u64;
     file.read_exact_at(&mut expected, end)?;
+
     let mut found = Context::new(&SHA256);
     let mut buffer = vec![0; HASH_BYTES];
     let mut offset = 0;
@@ -129,6 +133,7 @@ fn check_digest(file: &dyn File, len: u64) -> Result<(), Error> {
         found.update(slice);
         offset += slice.len() as u64;
     }
+
     let found = digest_bytes(&found.finish());
     if found != expected {
         return Err(Error::Digest { expected, found });
@@ -146,6 +151,7 @@ fn find_meta(file: &dyn File, len: u64) -> Result<MetaPage, Error> {
         }
         Ok::<_, Error>(MetaPage::decode(&bytes).filter(|_| is_present))
     };
+
     let first = at(0)?;
     let second = match first {
         Some(meta) => at(u64::from(meta.page_bytes))?,
@@ -157,6 +163,7 @@ fn find_meta(file: &dyn File, len: u64) -> Result<MetaPage, Error> {
             found
         }
     };
+
     let Some(meta) = first
         .into_iter()
         .chain(second)
@@ -164,6 +171,7 @@ fn find_meta(file: &dyn File, len: u64) -> Result<MetaPage, Error> {
     else {
         return Err(malformed("no valid meta page"));
     };
+
     let fits = (PAGE_BYTES_MIN..=PAGE_BYTES_MAX).contains(&meta.page_bytes)
         && meta.page_bytes.is_power_of_two();
     if !fits {

@@ -34,6 +34,7 @@ impl Reader {
             total_bytes: self.file_bytes(),
             ..Status::default()
         };
+
         let mut live = HashSet::new();
         for bucket in self.buckets() {
             status.hash = crc32c::crc32c_append(status.hash, bucket);
@@ -44,6 +45,7 @@ impl Reader {
                 if bucket == Bucket::Meta.name().as_bytes() && key == b"storageVersion" {
                     status.version = String::from_utf8_lossy(value).into_owned();
                 }
+
                 if bucket == Bucket::Key.name().as_bytes() {
                     match parse_main_revision(key) {
                         Some(revision) => status.revision = revision,
@@ -51,12 +53,14 @@ impl Reader {
                     }
                     count_live_key(&mut live, key, value);
                 }
+
                 if wrong.is_some() {
                     Visit::Stop
                 } else {
                     Visit::Continue
                 }
             })?;
+
             if let Some(key) = wrong {
                 return Err(Error::Malformed(format!(
                     "cannot parse revision key: {key:?}"

@@ -192,10 +192,12 @@ fn view_of_an_engine_can_be_written() {
         })
         .collect();
     backend.write(&changes).unwrap();
+
     let view: Arc<dyn View> = backend.view().unwrap().into();
     backend
         .write(&[Change::Delete(Bucket::Key, changes[0].key().1.clone())])
         .unwrap();
+
     let mut file = Vec::new();
     let mut writer = Writer::new(view).unwrap();
     while let Some(chunk) = writer.next_chunk(32 << 10).unwrap() {
@@ -299,6 +301,7 @@ fn known() -> Pairs {
         let key = [&revision.to_be_bytes()[..], b"_", &[0; 8]].concat();
         pairs.insert((Bucket::Key, key), record.encode().as_encoded().to_vec());
     }
+
     for (key, value) in [
         (
             "confState",
@@ -326,11 +329,13 @@ fn status_equals_that_of_etcdutl() {
         version: "3.6.0".to_owned(),
     };
     assert_eq!(status(&pairs).unwrap(), expected);
+
     let tombstone = [&9u64.to_be_bytes()[..], b"_", &[0; 8], b"t"].concat();
     let gone = KeyValue::tombstone("key00000001".into());
     pairs.insert((Bucket::Key, tombstone), gone.as_encoded().to_vec());
     let found = status(&pairs).unwrap();
     assert_eq!((found.revision, found.total_keys), (9, 2));
+
     pairs.insert((Bucket::Key, b"no revision".to_vec()), vec![]);
     assert!(
         status(&pairs)

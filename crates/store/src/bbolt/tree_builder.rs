@@ -211,6 +211,7 @@ impl TreeBuilder {
         if !self.leaf.elements.is_empty() || self.levels.is_empty() {
             self.finish_leaf(pages);
         }
+
         for height in 0.. {
             let mut last = std::mem::take(&mut self.levels[height].current);
             let mut previous = std::mem::take(&mut self.levels[height].previous);
@@ -220,11 +221,13 @@ impl TreeBuilder {
                 }
                 return TreeRoot::Page(add_branch(&last, pages));
             }
+
             if last.len() == 1 && previous.len() > 2 {
                 last.splice(0..0, previous.pop());
             } else if last.len() == 1 {
                 previous.append(&mut last);
             }
+
             for page in [previous, last] {
                 if !page.is_empty() {
                     self.finish_branch(height, page, pages);
@@ -255,6 +258,7 @@ impl TreeBuilder {
         if self.levels.len() == height {
             self.levels.push(BranchLevel::default());
         }
+
         let level = &mut self.levels[height];
         let bytes = ELEMENT_BYTES + child.key.len();
         let full = HEADER_BYTES + level.current_bytes + bytes > PAGE_BYTES;
@@ -265,6 +269,7 @@ impl TreeBuilder {
         } else {
             Vec::new()
         };
+
         level.current_bytes += bytes;
         level.current.push(child);
         if !finished.is_empty() {

@@ -46,6 +46,7 @@ impl<S: Source> Writer<S> {
                 break root;
             }
         };
+
         let meta_page = MetaPage {
             page_bytes: PAGE_BYTES as u32,
             root,
@@ -53,13 +54,16 @@ impl<S: Source> Writer<S> {
             high_water: pages.count(),
             transaction: TRANSACTION,
         };
+
         let mut metas = Vec::with_capacity(2 * PAGE_BYTES);
         meta_page.encode(0, &mut metas);
+
         let older = MetaPage {
             transaction: TRANSACTION - 1,
             ..meta_page
         };
         older.encode(1, &mut metas);
+
         Ok(Self {
             source,
             meta_page,
@@ -152,6 +156,7 @@ impl TreeWalk {
                 TreeRoot::Inline(_) => unreachable!("was not allowed"),
             };
         };
+
         if !self.read_chunk(bucket, source, pages)? {
             self.bucket += 1;
             self.from.clear();
@@ -180,6 +185,7 @@ impl TreeWalk {
                 error = Some(what);
                 return Visit::Stop;
             }
+
             last.clear();
             last.extend_from_slice(key);
             self.tree.push(0, key, value, pages);
@@ -190,6 +196,7 @@ impl TreeWalk {
                 Visit::Stop
             }
         })?;
+
         if let Some(what) = error {
             let bucket = bucket.name();
             return Err(Error::Unwritable { bucket, what });
@@ -197,6 +204,7 @@ impl TreeWalk {
         if bytes < CHUNK_BYTES {
             return Ok(false);
         }
+
         last.push(0);
         self.from = last;
         Ok(true)

@@ -147,6 +147,7 @@ impl ScannedSlice {
         let Pass::Index { next, kept } = pass else {
             return;
         };
+
         let from = next.clone();
         let mut histories = index.histories_from(&from);
         let mut revisions = Vec::new();
@@ -158,11 +159,13 @@ impl ScannedSlice {
                 self.changed_keys.push(key.clone());
             }
         }
+
         kept.push(revisions.into());
         if let Some((key, _)) = histories.next() {
             *next = key.clone();
             return;
         }
+
         let mut kept = kept.concat();
         kept.sort_unstable();
         *pass = Pass::Records {
@@ -182,18 +185,22 @@ impl ScannedSlice {
             return Ok(());
         };
         let (mut visited, mut bytes, mut dropped_bytes) = (0, 0, 0);
+
         // `kept_bytes` counts from the last dropped record.
         let (mut kept_bytes, mut rewritten) = (0, 0);
         let rewritten_max = rewritten_bytes_max(records.engine.backend.sizes().in_use);
         self.is_last = true;
+
         records.scan(*next, *target, &mut |revision, tombstone, record| {
             if visited >= limit || bytes >= SLICE_BYTES_MAX || rewritten >= rewritten_max {
                 *next = revision;
                 self.is_last = false;
                 return Visit::Stop;
             }
+
             visited += 1;
             bytes += record.bytes().len();
+
             let is_kept = kept.binary_search(&revision).is_ok();
             if let Some(hasher) = hasher {
                 hasher.add(revision, tombstone, record.bytes(), is_kept);
@@ -202,11 +209,13 @@ impl ScannedSlice {
                 kept_bytes += record.bytes().len();
                 return Visit::Continue;
             }
+
             dropped_bytes += record.bytes().len();
             rewritten += std::mem::take(&mut kept_bytes).min(NEIGHBOUR_BYTES_MAX);
             self.dropped.push(revision.key(tombstone).to_bytes());
             Visit::Continue
         })?;
+
         let share = |part: usize, whole: usize| part as f64 / whole as f64;
         self.share_of_batch = share(self.dropped.len(), limit);
         self.share_of_flush =

@@ -47,6 +47,7 @@ impl KvHasher {
         if tombstone && revision.main == self.compacted {
             return;
         }
+
         let key = revision.key(tombstone);
         let extend = |sum| crc32c::crc32c_append(crc32c::crc32c_append(sum, &key), value);
         if revision.main <= self.compacted && !kept {
@@ -78,6 +79,7 @@ pub(crate) fn hash_history(view: &ReadView<'_>, at: i64) -> Result<u32, ReadErro
         _ if at > view.revision => return Err(Error::FutureRevision.into()),
         _ => {}
     }
+
     let mut hasher = KvHasher::new(view.compacted);
     let first = Revision::first(0);
     view.records
@@ -88,6 +90,7 @@ pub(crate) fn hash_history(view: &ReadView<'_>, at: i64) -> Result<u32, ReadErro
             if old && !view.index.is_kept(record.key(), revision, view.compacted) {
                 return Visit::Continue;
             }
+
             let needs_lookup = !tombstone && (old || hasher.is_undecided());
             // etcd does not count a key that was deleted and put again at the hashed revision. At
             // the compacted revision, this would depend on which records are deleted already.

@@ -88,6 +88,7 @@ mod tests {
             ("\0", "\0", "\0", true),
             ("\0", "\0", "x", true),
         ];
+
         for (start, end, key, inside) in cases {
             let interval = Interval::new(
                 &start.as_bytes().to_vec().into(),

@@ -73,6 +73,7 @@ impl RangeCursor {
             _ => usize::MAX,
         };
         let keys = self.chunk_keys.min(left);
+
         let interval = Interval::new(&self.request.key, &self.request.range_end);
         let mut rest = view
             .index
@@ -82,6 +83,7 @@ impl RangeCursor {
                 key_version,
                 kv: None,
             });
+
         let wanted: Vec<FoundKey<'_>> = match self.request.count_only {
             true => Vec::new(),
             false => rest.by_ref().take(keys).collect(),
@@ -92,6 +94,7 @@ impl RangeCursor {
         let (mut found, bytes) = self.read_records(view, wanted)?;
         let is_whole = found.len() == wanted_len;
         let is_last = is_whole && (self.request.count_only || !unsent || wanted_len == left);
+
         let resume = found.last().map(|found| found.key.clone());
         if self.request.sort_target() != SortTarget::Key {
             // Like a range request, this sorts one key more than the limit allows.
@@ -99,6 +102,7 @@ impl RangeCursor {
             view.sort(&self.request, &mut found)?;
             found.truncate(wanted_len);
         }
+
         let kvs = found
             .into_iter()
             .map(|found| view.response_pair(&self.request, found))
@@ -109,9 +113,11 @@ impl RangeCursor {
             self.done = true;
             return Ok(self.last(view, kvs, unsent && !self.request.count_only));
         }
+
         if let Some(resume) = resume {
             self.request.key = [&resume[..], b"\0"].concat().into();
         }
+
         Ok(pb::RangeResponse {
             kvs,
             ..Default::default()

@@ -48,14 +48,17 @@ impl<'a> ReadView<'a> {
                 ..Default::default()
             });
         }
+
         let (mut found, count) = self.find(&interval, at, fetch_limit(request));
         found.retain(|found| passes_filters(request, &found.key_version));
         self.sort(request, &mut found)?;
+
         let more =
             usize::try_from(request.limit).is_ok_and(|limit| limit > 0 && found.len() > limit);
         if more {
             found.truncate(request.limit as usize);
         }
+
         let kvs = found
             .into_iter()
             .map(|found| self.response_pair(request, found))
@@ -112,6 +115,7 @@ impl<'a> ReadView<'a> {
                 found.kv = Some(self.record(found.key_version)?);
             }
         }
+
         match target {
             SortTarget::Key if order == SortOrder::Descend => found.reverse(),
             SortTarget::Key => {}

@@ -84,12 +84,14 @@ mod tests {
             &revision.key(true)[..],
             b"\0\0\0\0\0\0\0\x02_\0\0\0\0\0\0\0\x01t"
         );
+
         for tombstone in [false, true] {
             assert_eq!(
                 Revision::parse(&revision.key(tombstone)),
                 Some((revision, tombstone))
             );
         }
+
         assert_eq!(
             Revision::parse(b"\0\0\0\0\0\0\0\x02-\0\0\0\0\0\0\0\x01"),
             None

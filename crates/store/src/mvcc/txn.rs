@@ -52,6 +52,7 @@ pub(crate) fn read_only_txn(
     for range in &ranges {
         check_range(view, range)?;
     }
+
     let answer =
         |range: &&pb::RangeRequest| Ok(respond(Answer::ResponseRange(answer_range(view, range)?)));
     Ok(pb::TxnResponse {
@@ -102,6 +103,7 @@ fn compare_holds(view: &ReadView<'_>, compare: &pb::Compare) -> Result<bool, Fat
         let is_value = compare.target == CompareTarget::Value as i32;
         return Ok(!is_value && holds(compare, 0.cmp(&number(compare))));
     }
+
     for (_, key_version) in keys {
         let stored = match CompareTarget::try_from(compare.target) {
             Ok(CompareTarget::Version) => key_version.version,
@@ -122,6 +124,7 @@ fn compare_holds(view: &ReadView<'_>, compare: &pb::Compare) -> Result<bool, Fat
             // As in etcd, an unknown target compares as equal.
             Err(_) => number(compare),
         };
+
         if !holds(compare, stored.cmp(&number(compare))) {
             return Ok(false);
         }
@@ -223,6 +226,7 @@ fn execute(
         };
         responses.push(respond(answer));
     }
+
     Ok(pb::TxnResponse {
         header: None,
         succeeded: path.succeeded,

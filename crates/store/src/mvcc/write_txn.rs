@@ -104,6 +104,7 @@ impl<'a> WriteTxn<'a> {
             Some(kv) if request.ignore_value || request.ignore_lease => kv.view(),
             _ => KeyValueView::default(),
         };
+
         let revision = self.next_revision();
         let (key, key_version) = self
             .index
@@ -122,6 +123,7 @@ impl<'a> WriteTxn<'a> {
                 false => request.lease,
             },
         };
+
         self.record(revision, key, EventType::Put, pair.encode(), pair.lease);
         Ok(pb::PutResponse {
             header: None,
@@ -145,6 +147,7 @@ impl<'a> WriteTxn<'a> {
                 prev_kvs.push(view.record(key_version)?);
             }
         }
+
         let deleted = keys.len() as i64;
         self.delete(keys);
         Ok(pb::DeleteRangeResponse {

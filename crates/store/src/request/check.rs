@@ -102,9 +102,11 @@ fn check_ops(request: &pb::TxnRequest, max_ops: usize, max_depth: usize) -> Resu
     ];
     let ops = lengths.into_iter().max().unwrap_or(0);
     let left = max_ops.checked_sub(ops).ok_or(Error::TooManyOps)?;
+
     for compare in &request.compare {
         check_key(&compare.key)?;
     }
+
     for op in request.success.iter().chain(&request.failure) {
         match &op.request {
             Some(Op::RequestRange(request)) => range(request)?,
@@ -136,6 +138,7 @@ fn collect_writes(ops: &[pb::RequestOp]) -> Result<WriteSet, Error> {
             all.deleted.insert_delete(delete);
         }
     }
+
     for op in ops {
         if let Some(Op::RequestTxn(nested)) = &op.request {
             all.merge_nested(
@@ -144,6 +147,7 @@ fn collect_writes(ops: &[pb::RequestOp]) -> Result<WriteSet, Error> {
             )?;
         }
     }
+
     for op in ops {
         if let Some(Op::RequestPut(put)) = &op.request {
             all.put(put.key.clone())?;
@@ -198,6 +202,7 @@ impl DeletedKeys {
         if start >= end {
             return;
         }
+
         // If any interval touches the new one, the last interval that begins before `end` does.
         // Merge until none is left.
         while let Some((other, other_end)) = self.intervals.range(..=end.clone()).next_back() {
@@ -262,12 +267,14 @@ mod tests {
     fn response_to_the_deepest_transaction_can_be_decoded() {
         use catena_api::etcd::etcdserverpb::response_op::Response;
         use prost::Message;
+
         let one = |response| pb::TxnResponse {
             responses: vec![pb::ResponseOp {
                 response: Some(response),
             }],
             ..Default::default()
         };
+
         let range = pb::RangeResponse {
             header: Some(pb::ResponseHeader::default()),
             kvs: vec![Default::default()],

@@ -237,12 +237,14 @@ impl Command {
             Request::ClusterVersion(version) => EncodedRequest::ClusterVersion(version.clone()),
             Request::Auth(change) => EncodedRequest::Auth(change.clone()),
         };
+
         let message_bytes = match &request {
             EncodedRequest::Put(m) | EncodedRequest::DeleteRange(m) | EncodedRequest::Txn(m) => {
                 m.len()
             }
             _ => 0,
         };
+
         let encoded = EncodedCommand {
             identity: self.identity.clone(),
             request,
@@ -325,6 +327,7 @@ mod tests {
             peer_urls: vec!["http://e:1".to_owned()],
             ..Member::default()
         };
+
         let checkpoint = LeaseCheckpoint {
             id: 7,
             remaining_ttl_secs: 30,
@@ -333,6 +336,7 @@ mod tests {
             cluster_id: 9,
             members: vec![member.clone()],
         };
+
         let update = MemberChange::Update {
             id: 6,
             peer_urls: vec!["u".to_owned()],
@@ -342,6 +346,7 @@ mod tests {
             name: "f".to_owned(),
             client_urls: vec!["u".to_owned()],
         };
+
         let commands: [(Request, &'static [u8]); 15] = [
             (Request::Put(Default::default()), b"\x01\0\0\0"),
             (Request::DeleteRange(Default::default()), b"\x01\0\x01\0"),
@@ -380,6 +385,7 @@ mod tests {
                 b"\x01\0\x09\x053.7.0",
             ),
         ];
+
         for (request, bytes) in commands {
             let command = Command::new(request);
             assert_eq!(command.encode(), bytes, "{command:?}");
@@ -392,6 +398,7 @@ mod tests {
     #[test]
     fn identities_and_changes_of_users_have_fixed_bytes() {
         use AuthChange::*;
+
         let login = || crate::AuthInfo {
             user: "u".into(),
             auth_revision: 7,
@@ -402,6 +409,7 @@ mod tests {
             (Identity::Certificate("u".into()), b"\x03\x01u"),
             (Identity::Member, b"\x04"),
         ];
+
         for (identity, bytes) in identities {
             let command = Command {
                 identity,
@@ -410,12 +418,14 @@ mod tests {
             assert_eq!(command.encode(), [b"\x01", bytes, b"\0\0"].concat());
             assert_eq!(Command::decode(&command.encode()).unwrap(), command);
         }
+
         let (user, role) = (|| "u".to_owned(), || "r".to_owned());
         let (key, end, hash) = (|| "a".into(), || "b".into(), || "h".into());
         let id = crate::TokenId {
             expires_at: 9,
             digest: [8; 32],
         };
+
         let token = [&b"\x02\x09"[..], &[8; 32], b"\x01u\x07\x06"].concat();
         let changes: [(AuthChange, &[u8]); 12] = [
             (Enable, b"\0"),
@@ -477,6 +487,7 @@ mod tests {
                 b"\x0b\x01r\x01a\x01b",
             ),
         ];
+
         for (change, bytes) in changes {
             let command = Command::new(Request::Auth(change));
             assert_eq!(

@@ -39,6 +39,7 @@ impl Store {
         self.metadata
             .authorize(identity, operation)
             .map_err(Error::Auth)?;
+
         match request {
             Request::Put(put) => self.write(records, effects, |write_txn| {
                 write_txn.check_put(put)?;
@@ -81,6 +82,7 @@ impl Store {
             metadata.revision,
             metadata.compacted,
         );
+
         let response = run(&mut write_txn)?;
         let changes = write_txn.finish();
         if !changes.is_empty() {
@@ -110,9 +112,11 @@ impl Store {
         if target > self.metadata.revision {
             return Err(Error::FutureRevision);
         }
+
         self.metadata.compacted = target;
         self.pending
             .put(Bucket::Meta, meta_bucket::scheduled_compaction(target));
+
         let pending_count = self.compactions.len();
         match self.compactions.back_mut() {
             Some(last) if pending_count >= PENDING_COMPACTIONS_MAX => last.extend(target),
@@ -212,6 +216,7 @@ impl Store {
         for (bucket, key, value) in members.records() {
             self.pending.put(bucket, (key, value));
         }
+
         match change {
             MemberChange::Remove { id } => self
                 .pending

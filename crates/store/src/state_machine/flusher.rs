@@ -44,11 +44,13 @@ impl Flusher {
             let error = "batches must be flushed in the order in which they were frozen";
             return Err(Fatal::Engine(error.into()));
         }
+
         drop(records);
         frozen.backend.write(&frozen.to_changes())?;
         let engine = self.shared.records().0.engine.reopened()?;
         self.shared
             .replace_engine_view(engine, install_epoch, Some(&frozen.layer));
+
         if self.shared.is_current(install_epoch) {
             let sizes = &self.shared.frozen_bytes;
             sizes.fetch_sub(frozen.bytes, Ordering::Relaxed);

@@ -205,6 +205,7 @@ impl Reader {
                 ..hash
             });
         }
+
         let requested = match revision {
             0 => state.metadata.revision,
             revision => revision,

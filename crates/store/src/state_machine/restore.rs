@@ -35,6 +35,7 @@ pub(crate) fn restore_from(view: &dyn View, index: RestoredIndex) -> Result<InMe
     } = index;
     let mut leases = Leases::default();
     for_each_pair(view, Bucket::Lease, |_, value| leases.restore_record(value))?;
+
     // Revoking a lease deletes its keys, so every attached lease should exist. An imported file may
     // violate this. Then the keys are treated as not attached.
     let attached = std::mem::take(&mut attachments);
@@ -45,6 +46,7 @@ pub(crate) fn restore_from(view: &dyn View, index: RestoredIndex) -> Result<InMe
     {
         leases.attach(&mut attachments, &key, id);
     }
+
     let mut members = Members {
         cluster_id: meta.cluster_id,
         ..Members::default()
@@ -55,8 +57,10 @@ pub(crate) fn restore_from(view: &dyn View, index: RestoredIndex) -> Result<InMe
     for_each_pair(view, Bucket::MembersRemoved, |key, _| {
         members.restore_removed(key)
     })?;
+
     let mut alarms = Alarms::default();
     for_each_pair(view, Bucket::Alarm, |key, _| alarms.restore(key))?;
+
     let cluster_version = view.get(Bucket::Cluster, meta_bucket::CLUSTER_VERSION)?;
     let is_unfinished = meta.scheduled_compaction > meta.finished_compaction;
     Ok(InMemoryState {

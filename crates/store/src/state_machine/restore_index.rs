@@ -159,11 +159,13 @@ impl Chunk {
     fn add_record(&mut self, record_key: &[u8], value: &[u8]) -> Option<()> {
         let (revision, tombstone) = Revision::parse(record_key)?;
         self.last_revision = Some(revision.main);
+
         let pair = KeyValueHead::of(value);
         // An empty record only raises the revision. A restored snapshot of etcd may contain one.
         if pair.key.is_empty() {
             return Some(());
         }
+
         self.keys.extend_from_slice(pair.key);
         self.summaries.push(RecordSummary {
             end: self.keys.len(),
@@ -248,6 +250,7 @@ impl IndexRestorer {
                     receiver
                 })
                 .collect();
+
             let in_turn = receivers.iter().cycle().take(chunks.count as usize);
             // If a sender is dropped early, its thread has panicked, and `scope` propagates the
             // panic.
@@ -331,6 +334,7 @@ mod tests {
                     },
                     _ => Revision::first(at.main + step),
                 };
+
                 match kind {
                     0 => records.delete(at, KEYS[key]),
                     // An empty record.
@@ -399,10 +403,12 @@ mod tests {
         for main in 1..100 {
             records.add(Revision::first(main), "a", 0);
         }
+
         for main in [40_i64, 70, 90] {
             let key = [&main.to_be_bytes()[..], b"?"].concat();
             records.0.insert(key.into(), Bytes::new());
         }
+
         let chunks = ChunkLayout {
             count: 20,
             revisions: 5,

@@ -144,14 +144,17 @@ impl SharedState {
         if current.install_epoch != install_epoch {
             return;
         }
+
         let replaced = std::mem::replace(&mut current.records.engine, Arc::new(engine));
         if let Some(flushed) = flushed {
             let layers = current.records.layers.iter();
             let left = layers.filter(|layer| !Arc::ptr_eq(layer, flushed)).cloned();
             current.records.layers = left.collect();
         }
+
         let metadata = self.state.load().metadata.clone();
         self.store(&metadata, &current);
+
         // If a defragmentation has replaced the engine, dropping its last view closes the old
         // files, which takes time. So this happens here, without the lock. If an entry or a read
         // still uses the view, the next call drops it.
@@ -180,6 +183,7 @@ impl SharedState {
         hub.reset(metadata.revision);
         drop(hub);
         self.pending_bytes.store(0, Ordering::Relaxed);
+
         self.frozen_bytes.store(0, Ordering::Relaxed);
         self.hashes.lock().clear();
         self.compacted.send_replace(compacted);

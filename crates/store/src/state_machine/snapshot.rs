@@ -107,6 +107,7 @@ impl View for Snapshot {
                 false => Visit::Continue,
             });
         }
+
         let metadata_pairs = self
             .metadata_pairs
             .get_or_init(|| metadata_pairs(&self.state.metadata));
@@ -128,12 +129,14 @@ fn metadata_pairs(metadata: &Metadata) -> BTreeMap<(Bucket, Bytes), Bytes> {
     for pair in position.into_iter().flatten() {
         put(Bucket::Meta, pair);
     }
+
     if let Some(membership) = &metadata.membership {
         put(Bucket::Meta, meta_bucket::membership(membership));
     }
     if let Some(id) = metadata.members.cluster_id {
         put(Bucket::Meta, meta_bucket::cluster_id(id));
     }
+
     if metadata.compacted >= 0 {
         put(
             Bucket::Meta,
@@ -144,18 +147,21 @@ fn metadata_pairs(metadata: &Metadata) -> BTreeMap<(Bucket, Bytes), Bytes> {
             meta_bucket::finished_compaction(metadata.compacted),
         );
     }
+
     for lease in metadata.leases.records() {
         put(Bucket::Lease, lease);
     }
     for (bucket, key, value) in metadata.members.records() {
         put(bucket, (key, value));
     }
+
     for (bucket, key, value) in metadata.auth.records() {
         put(bucket, (key, value));
     }
     for key in metadata.alarms.records() {
         put(Bucket::Alarm, (key, Bytes::new()));
     }
+
     if let Some(version) = &metadata.cluster_version {
         let version = Bytes::copy_from_slice(version.as_bytes());
         put(

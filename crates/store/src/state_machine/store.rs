@@ -150,6 +150,7 @@ impl Store {
                 applied: applied.index,
             });
         }
+
         let (records, _) = self.shared.records();
         let mut effects = Effects::default();
         let auth_version = self.metadata.auth.version();
@@ -166,6 +167,7 @@ impl Store {
                     .quota_write_count
                     .fetch_add(1, Ordering::Relaxed);
             }
+
             outcomes.push(Outcome {
                 result,
                 revision: self.metadata.revision,
@@ -173,17 +175,20 @@ impl Store {
                 events: effects.event_batches.get(earlier_batches).cloned(),
             });
         }
+
         self.metadata.applied = Some(position);
         if let Some(membership) = entry.membership {
             self.metadata.membership = Some((Some(position), membership));
         }
         self.pending.is_dirty = true;
+
         let pending_bytes = &self.shared.pending_bytes;
         pending_bytes.store(self.pending.bytes, Ordering::Relaxed);
         self.shared.publish(&self.metadata, effects.event_batches);
         if self.metadata.auth.version() != auth_version {
             self.shared.notify_auth_changed(&self.metadata);
         }
+
         for change in effects.lease_changes {
             self.shared.publish_lease_change(change);
         }
@@ -206,6 +211,7 @@ impl Store {
         if !self.pending.is_dirty {
             return None;
         }
+
         let mut pending = std::mem::take(&mut self.pending);
         for pair in self
             .metadata
@@ -216,15 +222,18 @@ impl Store {
         {
             pending.put(Bucket::Meta, pair);
         }
+
         if let Some(membership) = &self.metadata.membership {
             pending.put(Bucket::Meta, meta_bucket::membership(membership));
         }
+
         let (records, install_epoch) = self.shared.records();
         self.shared.open_layer(&self.metadata);
         self.shared
             .frozen_bytes
             .fetch_add(pending.bytes, Ordering::Relaxed);
         self.shared.pending_bytes.store(0, Ordering::Relaxed);
+
         Some(FrozenBatch {
             layer: records.layers[records.layers.len() - 1].clone(),
             bytes: pending.bytes,
@@ -279,11 +288,13 @@ impl Store {
         for record_key in slice.dropped {
             self.pending.delete_record(record_key);
         }
+
         self.compactions.pop_front();
         if !slice.is_last {
             self.compactions.push_front(slice.compaction);
             return true;
         }
+
         let hash = slice.compaction.hash();
         tracing::info!(
             compact_revision = target,
@@ -293,6 +304,7 @@ impl Store {
         self.pending.finished_compaction = Some(target);
         self.pending
             .put(Bucket::Meta, meta_bucket::finished_compaction(target));
+
         if let Some(hash) = hash {
             self.shared.add_compaction_hash(KvHash {
                 hash,

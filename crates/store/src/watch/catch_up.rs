@@ -46,6 +46,7 @@ impl WatchStream {
         let Some(from) = from.min() else {
             return Ok(());
         };
+
         let recent = self.shared.hub().recent(from, REVISIONS_MAX);
         let state = self.shared.load();
         let from = from.max(state.metadata.compacted);
@@ -53,6 +54,7 @@ impl WatchStream {
             Some((batches, last)) => HistoryChunk { batches, last },
             None => read(&state, from)?,
         };
+
         let mut bytes = 0;
         let ids: Vec<i64> = self.watches.keys().copied().collect();
         for watch_id in ids {
@@ -81,6 +83,7 @@ impl WatchStream {
         let Some(next) = watch.cursor() else {
             return Ok(None);
         };
+
         if next < state.metadata.compacted {
             watch.phase = Phase::Compacted;
             self.catching_up -= 1;
@@ -95,6 +98,7 @@ impl WatchStream {
         if next > chunk.last {
             return Ok(None);
         }
+
         let mut events = Vec::new();
         let mut last = chunk.last;
         let first = chunk.batches.partition_point(|batch| batch.revision < next);
@@ -109,15 +113,18 @@ impl WatchStream {
                     events.push(event);
                 }
             }
+
             if *bytes >= BYTES_MAX {
                 last = batch.revision;
                 break;
             }
         }
+
         watch.phase = Phase::CatchingUp { next: last + 1 };
         if events.is_empty() {
             return Ok(None);
         }
+
         watch.had_events = true;
         Ok(Some(Delivery {
             watch_id,
@@ -140,6 +147,7 @@ impl WatchStream {
         else {
             return;
         };
+
         let watcher = self.synced_watcher(watch, next);
         if !self.shared.hub().join(&watcher) {
             return;
@@ -175,6 +183,7 @@ fn read(state: &State, from: i64) -> Result<HistoryChunk, Fatal> {
                 last = revision.main - 1;
                 return Visit::Stop;
             }
+
             bytes += record.bytes().len();
             revisions.entry(revision.main).or_default().push(KeyChange {
                 key: Key::from(record.key()),
@@ -188,6 +197,7 @@ fn read(state: &State, from: i64) -> Result<HistoryChunk, Fatal> {
             Visit::Continue
         },
     )?;
+
     let batch = |(revision, changes)| Arc::new(EventBatch::new(revision, changes));
     Ok(HistoryChunk {
         batches: revisions.into_iter().map(batch).collect(),

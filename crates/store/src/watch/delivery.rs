@@ -51,6 +51,7 @@ impl Delivery {
             watch_id: self.watch_id,
             ..Default::default()
         };
+
         match self.kind {
             DeliveryKind::Progress => vec![response],
             DeliveryKind::Compacted { compact_revision } => {
@@ -83,6 +84,7 @@ pub(super) fn header(revision: i64) -> Option<pb::ResponseHeader> {
 fn split(mut response: pb::WatchResponse, limit_bytes: usize) -> Vec<pb::WatchResponse> {
     let events = std::mem::take(&mut response.events);
     response.fragment = true;
+
     let head_bytes = response.encoded_len();
     let mut fragments = Vec::new();
     let mut fragment = response.clone();
@@ -98,6 +100,7 @@ fn split(mut response: pb::WatchResponse, limit_bytes: usize) -> Vec<pb::WatchRe
         bytes += event_bytes;
         fragment.events.push(event);
     }
+
     fragment.fragment = false;
     fragments.push(fragment);
     fragments
@@ -128,12 +131,14 @@ mod tests {
                 fragment,
             },
         };
+
         let responses = delivery.into_responses(limit);
         for (i, response) in responses.iter().enumerate() {
             assert_eq!(response.fragment, i + 1 < responses.len());
             assert_eq!((response.watch_id, &response.header), (3, &header(9)));
             assert!(response.encoded_len() < limit || response.events.len() == 1 || !fragment);
         }
+
         let value = |event: &Event| event.kv().map_or(0, |kv| kv.value().len());
         responses
             .iter()

@@ -174,6 +174,7 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
         let engine = backend::open(Engine::Memory, &disk, Path::new("unused")).unwrap();
         let mut store = Store::open(engine, Options::default()).unwrap();
+
         let commands = [10_000, 1, 1].map(|bytes| {
             Command::new(Request::Put(pb::PutRequest {
                 key: "k".into(),
@@ -181,12 +182,14 @@ mod tests {
                 ..Default::default()
             }))
         });
+
         let entry = Entry {
             position: Position::default(),
             membership: None,
             commands: commands.into(),
         };
         store.apply(entry).unwrap();
+
         let shared = store.reader().shared;
         let state = shared.load();
         let (batches, _) = shared.hub().recent(3, 2).unwrap();

@@ -136,6 +136,7 @@ impl Hub {
                 }
             });
         }
+
         let mut overflowed = Vec::new();
         for (watcher, indexes) in wanted.into_values() {
             if !watcher.enqueue(batch, indexes.into()) {
@@ -170,6 +171,7 @@ impl Hub {
                 }
             }
         }
+
         match watcher.interval.end {
             IntervalEnd::Single => {
                 let key = watcher.interval.start.clone();
@@ -193,6 +195,7 @@ impl Hub {
             let serials = by_interval.entry(&watcher.interval).or_default();
             serials.insert(watcher.id.serial);
         }
+
         for (interval, serials) in by_interval {
             match interval.end {
                 IntervalEnd::Single => {

@@ -109,6 +109,7 @@ fn insert(link: Subtree, watcher: Arc<SyncedWatcher>) -> Box<Node> {
     let Some(mut node) = link else {
         return Box::new(Node::new(watcher));
     };
+
     match node.order(&watcher.interval) {
         std::cmp::Ordering::Equal => {
             node.watchers.push(watcher);
@@ -222,6 +223,7 @@ mod tests {
             end => Bytes::copy_from_slice(&[end]),
         };
         let interval = Interval::new(&Bytes::copy_from_slice(&[start]), &end);
+
         let watcher_id = WatcherId {
             serial: id,
             watch_id: 0,
@@ -244,6 +246,7 @@ mod tests {
             seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
             (seed >> 8) % bound
         };
+
         for id in 0..3000 {
             if next(3) == 0 && !plain.is_empty() {
                 let victim = plain.swap_remove(next(plain.len() as u32) as usize);
@@ -258,10 +261,12 @@ mod tests {
                 plain.push(watcher(id, start, end));
                 range_watchers.insert(plain[plain.len() - 1].clone());
             }
+
             let key = [next(90) as u8];
             let mut found = Vec::new();
             range_watchers.for_each_containing(&key, &mut |watcher| found.push(watcher.id.serial));
             found.sort_unstable();
+
             let containing = plain
                 .iter()
                 .filter(|watcher| watcher.interval.contains(&key));

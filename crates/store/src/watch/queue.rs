@@ -405,16 +405,19 @@ mod tests {
             queue.push_events(watcher_id, batch, EventIndexes::One(0))
         };
         assert!(add(0, &large) && add(1, &large));
+
         let full = WatchQueueUsage {
             items: 2,
             bytes: queue.bytes_max,
         };
         assert_eq!(queue.memory_usage(), full);
         assert!(!add(0, &small));
+
         // The second item still keeps the large value in memory.
         let mut taken = Vec::new();
         assert!(queue.drain(1, &mut taken) < 1000);
         assert!(!add(0, &small));
+
         queue.drain(1, &mut taken);
         assert!(add(0, &small));
         queue.drain(1, &mut taken);
@@ -429,9 +432,11 @@ mod tests {
             let waker = Waker::from(wakes.clone());
             assert!(queue.poll_ready(&Context::from_waker(&waker)).is_pending());
         }
+
         mark_lagging(&queue, 1);
         mark_lagging(&queue, 2);
         assert_eq!(wakes.each_ref().map(|wakes| wakes.times()), [0, 1]);
+
         let due = Ready {
             due: true,
             notified: false,
@@ -447,9 +452,11 @@ mod tests {
         let waker = Waker::from(wakes.clone());
         let cx = Context::from_waker(&waker);
         assert!(queue.poll_ready(&cx).is_pending());
+
         Waker::from(queue.clone()).wake();
         mark_lagging(&queue, 1);
         assert_eq!(wakes.times(), 1);
+
         let expected = [true, false].map(|notified| {
             Poll::Ready(Ready {
                 due: true,

@@ -117,9 +117,11 @@ impl WatchStream {
         } else {
             None
         };
+
         if let Some(reason) = refusal {
             return self.refuse(reason.into());
         }
+
         let watch_id = self.choose_id(request.watch_id);
         let revision = self.add(watch_id, interval, request);
         pb::WatchResponse {
@@ -175,6 +177,7 @@ impl WatchStream {
             no_put: filtered(FilterType::Noput),
             no_delete: filtered(FilterType::Nodelete),
         };
+
         let mut hub = self.shared.hub();
         let revision = hub.revision();
         let watcher_id = WatcherId {
@@ -185,6 +188,7 @@ impl WatchStream {
             0 => revision + 1,
             start => start,
         };
+
         let phase = if start > revision {
             let queue = self.queue.clone();
             let watcher = SyncedWatcher::new(watcher_id, interval.clone(), start, filters, queue);
@@ -197,6 +201,7 @@ impl WatchStream {
             Phase::CatchingUp { next: start }
         };
         drop(hub);
+
         let watch = Watch {
             id: watcher_id,
             interval,
@@ -208,6 +213,7 @@ impl WatchStream {
             phase,
             had_events: false,
         };
+
         self.watches.insert(watch_id, watch);
         revision
     }
@@ -252,6 +258,7 @@ impl WatchStream {
         if self.queue.is_progress_full() {
             return;
         }
+
         let hub = self.shared.hub();
         let revision = hub.revision();
         let notified = self
@@ -283,6 +290,7 @@ impl WatchStream {
         let drained_bytes = self.queue.drain(bytes_max.max(1), &mut items);
         let mut items = items.into_iter();
         let mut deliveries = Vec::with_capacity(items.len());
+
         let mut bytes = 0;
         // The queue does not know the size of previous pairs, so this may end before the last item.
         while bytes <= bytes_max
@@ -292,6 +300,7 @@ impl WatchStream {
             bytes += delivery.as_ref().map_or(0, Delivery::event_bytes);
             deliveries.extend(delivery);
         }
+
         if items.len() > 0 {
             self.queue.put_back(items);
         }
@@ -411,6 +420,7 @@ fn deliver_events(
             events.collect::<Result<_, Fatal>>()?
         }
     };
+
     Ok(Delivery {
         watch_id: watch.id.watch_id,
         revision: batch.revision,

@@ -38,6 +38,7 @@ fn write(member: &mut TestMember, number: usize) {
             .apply(Request::DeleteRange(requests::delete("a", "\0")))
             .unwrap();
     }
+
     let put = |key: &str| pb::RequestOp {
         request: Some(pb::request_op::Request::RequestPut(requests::put(
             key,
@@ -64,6 +65,7 @@ fn read(reader: &Reader, done: &AtomicBool) {
             } else {
                 (reader.revision() - back).max(1)
             };
+
             match reader.range(&request) {
                 Ok((response, revision)) => {
                     assert!(revision >= last);
@@ -77,6 +79,7 @@ fn read(reader: &Reader, done: &AtomicBool) {
                 }
             }
         }
+
         let revision = reader.revision();
         let (first, second) = (reader.hash_kv(revision), reader.hash_kv(revision));
         if let (Ok(first), Ok(second)) = (first, second)
@@ -99,6 +102,7 @@ fn follow(stream: &mut WatchStream, done: &AtomicBool, bytes_max: usize, at: &At
         if ended && deliveries.is_empty() && stream_is_quiet(stream) {
             return values;
         }
+
         for delivery in deliveries {
             let DeliveryKind::Events { events, .. } = delivery.kind else {
                 panic!("{delivery:?}");
@@ -127,6 +131,7 @@ fn readers_and_watchers_see_consistent_states_beside_the_writer() {
     let done = AtomicBool::new(false);
     let (to_flush, batches) = mpsc::sync_channel::<FrozenBatch>(4);
     let flusher = member.store.flusher();
+
     let mut streams: Vec<WatchStream> = (0..2).map(|_| reader.watch()).collect();
     for stream in &mut streams {
         let created = stream.create(&pb::WatchCreateRequest {
@@ -136,6 +141,7 @@ fn readers_and_watchers_see_consistent_states_beside_the_writer() {
         });
         assert!(created.created);
     }
+
     let progress = [AtomicI64::new(1), AtomicI64::new(1)];
     thread::scope(|scope| {
         scope.spawn(move || {
@@ -143,14 +149,17 @@ fn readers_and_watchers_see_consistent_states_beside_the_writer() {
                 .into_iter()
                 .for_each(|frozen| flusher.flush(frozen).unwrap())
         });
+
         for _ in 0..2 {
             scope.spawn(|| read(&reader, &done));
         }
+
         let mut followers = Vec::new();
         for ((stream, bytes_max), at) in streams.iter_mut().zip([1, 100_000]).zip(&progress) {
             let done = &done;
             followers.push(scope.spawn(move || follow(stream, done, bytes_max, at)));
         }
+
         for number in 0..TXNS {
             write(&mut member, number);
             if number.is_multiple_of(7) {
@@ -163,6 +172,7 @@ fn readers_and_watchers_see_consistent_states_beside_the_writer() {
             }
             member.store.maintain().unwrap();
         }
+
         done.store(true, Ordering::Release);
         drop(to_flush);
         for follower in followers {

@@ -48,6 +48,7 @@ impl TestMember {
             index: self.next_index,
         };
         self.next_index += 1;
+
         let command = |request| Command {
             identity: self.identity.clone(),
             request,

@@ -57,6 +57,7 @@ fn step() -> impl Strategy<Value = Step> {
         -3..30_i64,
         any::<(bool, bool, bool)>(),
     );
+
     prop_oneof![
         20 => (key.clone(), 1..200_usize).prop_map(|(key, size)| Step::Put(key, size)),
         4 => (key.clone(), key.clone()).prop_map(|(from, to)| Step::Delete(from, to)),
@@ -116,6 +117,7 @@ impl Run {
     fn write(&mut self, request: Request) {
         let before = self.pairs();
         self.member.apply(request).unwrap();
+
         let after = self.pairs();
         let revision = self.member.reader().revision();
         let mut events: Vec<Event> = Vec::new();
@@ -124,6 +126,7 @@ impl Run {
                 events.push(Event::new(EventType::Put, kv, before.get(key)));
             }
         }
+
         for (key, kv) in before.iter().filter(|(key, _)| !after.contains_key(*key)) {
             let deleted = catena_api::KeyValueView {
                 key: key.clone(),
@@ -132,6 +135,7 @@ impl Run {
             };
             events.push(Event::new(EventType::Delete, &deleted.encode(), Some(kv)));
         }
+
         if !events.is_empty() {
             // The commands of this test change keys in ascending order, and a command never both
             // puts and deletes.
@@ -218,6 +222,7 @@ impl Run {
             to if to == KEYS.len() => "\0",
             _ => "",
         };
+
         let revision = self.member.reader().revision();
         let request = pb::WatchCreateRequest {
             key: requests::bytes(KEYS[from]),
@@ -232,16 +237,19 @@ impl Run {
             filters: if no_delete { vec![1] } else { vec![] },
             ..Default::default()
         };
+
         let response = self.streams[stream].create(&request);
         assert!(response.created);
         if response.canceled {
             assert!(!end.is_empty() && end != "\0" && end <= KEYS[from]);
             return;
         }
+
         let next = match request.start_revision {
             0 => revision + 1,
             start => start,
         };
+
         let expected = Expected {
             key: request.key,
             end: request.range_end,
@@ -317,17 +325,20 @@ impl Expected {
 
     fn check(&mut self, log: &BTreeMap<i64, Vec<Event>>, events: &[Event], compacted: i64) {
         assert!(!self.is_compacted && !events.is_empty());
+
         let last = events.last().unwrap().kv().unwrap().view().mod_revision;
         assert!(
             last > self.progress_revision,
             "an event follows the progress notification that covers it"
         );
+
         let due: Vec<(i64, &Event)> = self.due(log, last).collect();
         assert_eq!(
             due.len(),
             events.len(),
             "gap, repetition or half a revision"
         );
+
         for ((revision, due), event) in due.into_iter().zip(events) {
             assert_eq!((event.kind(), event.kv()), (due.kind(), due.kv()));
             match (self.prev_kv, event.prev_kv()) {
@@ -382,6 +393,7 @@ fn number_of_watches_on_a_member_is_limited() {
     });
     let reader = member.reader();
     let (mut one, mut other) = (reader.watch(), reader.watch());
+
     let create = |stream: &mut WatchStream| {
         let answer = stream.create(&pb::WatchCreateRequest {
             key: "k".into(),
@@ -389,15 +401,18 @@ fn number_of_watches_on_a_member_is_limited() {
         });
         (answer.watch_id, answer.cancel_reason)
     };
+
     let refused = (-1, "etcdserver: too many watches on this member".to_owned());
     assert_eq!(create(&mut one).0, 0);
     assert_eq!(create(&mut one).0, 1);
     assert_eq!(create(&mut other).0, 0);
     assert_eq!(create(&mut one), refused);
     assert_eq!(create(&mut other), refused);
+
     other.cancel(0);
     assert_eq!(create(&mut other).0, 1);
     assert_eq!(create(&mut other), refused);
+
     drop(one);
     assert_eq!(create(&mut other).0, 2);
     assert_eq!(create(&mut other).0, 3);
@@ -412,6 +427,7 @@ fn previous_pairs_count_towards_the_size_of_messages() {
         let put = requests::put(key, &"v".repeat(1 << 20));
         member.apply(Request::Put(put)).unwrap();
     }
+
     let reader = member.reader();
     let watch = |start_revision| {
         let mut stream = reader.watch();
@@ -425,12 +441,14 @@ fn previous_pairs_count_towards_the_size_of_messages() {
         assert!(!created.canceled);
         stream
     };
+
     let first_deletion = reader.revision() + 1;
     let mut synced = watch(0);
     for key in KEYS {
         let delete = requests::delete(key, "");
         member.apply(Request::DeleteRange(delete)).unwrap();
     }
+
     let mut late = watch(first_deletion);
     let events = |stream: &mut WatchStream| {
         let deliveries = stream.poll(10_000).unwrap().into_iter();
@@ -440,9 +458,11 @@ fn previous_pairs_count_towards_the_size_of_messages() {
         });
         events.sum::<usize>()
     };
+
     for expected in [1, 1, 1, 1, 1, 1, 0] {
         assert_eq!(events(&mut synced), expected);
     }
+
     // A watch that catches up receives events until they have 4 MiB.
     for expected in [4, 2, 0] {
         assert_eq!(events(&mut late), expected);
@@ -453,6 +473,7 @@ fn previous_pairs_count_towards_the_size_of_messages() {
 #[test]
 fn progress_notifications_reach_every_watch_of_a_stream() {
     const WATCHES: i64 = 1000;
+
     let member = TestMember::new(Options::default());
     let mut stream = member.reader().watch();
     for _ in 0..WATCHES {
@@ -462,6 +483,7 @@ fn progress_notifications_reach_every_watch_of_a_stream() {
             ..Default::default()
         });
     }
+
     stream.tick();
     stream.tick();
     let notified = stream.poll(usize::MAX).unwrap().into_iter();

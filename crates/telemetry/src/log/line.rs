@@ -48,12 +48,14 @@ impl<'a> Line<'a> {
         let Some(recorder) = span.collected_by() else {
             return;
         };
+
         let field = |(name, value): &(&str, Value)| {
             let text = value
                 .as_str()
                 .map_or_else(|| value.to_string(), str::to_owned);
             attribute(&name.replace('_', "-"), text.as_str().into())
         };
+
         let fields = self.fields.0.iter();
         let fields = fields.filter(|(name, _)| !SPAN_FIELDS.contains(name));
         recorder.add_log(LogLine {
@@ -90,11 +92,13 @@ impl<'a> Line<'a> {
             caller(self.metadata),
             self.message,
         );
+
         let mut before = "\t{";
         for (name, value) in &self.fields.0 {
             push_field(&mut out, before, name, value);
             before = ", ";
         }
+
         out.push_str(if self.fields.0.is_empty() {
             "\n"
         } else {
@@ -246,9 +250,11 @@ fn debug_value(value: &dyn std::fmt::Debug) -> Value {
 /// later times become its last second.
 pub fn timestamp(since_epoch: Duration) -> String {
     const END_OF_9999: u64 = 253_402_300_799;
+
     let secs = since_epoch.as_secs().min(END_OF_9999);
     let (year, month, day) = date((secs / 86_400) as i32);
     let time = (secs % 86_400) as u32;
+
     // Every log line and audit record has a timestamp, so this avoids the cost of `format!`.
     let mut text = b"0000-00-00T00:00:00.000000Z".to_vec();
     for (digits, mut number) in [

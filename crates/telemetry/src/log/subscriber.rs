@@ -136,6 +136,7 @@ impl LineLayer {
                 }
             }
         }
+
         Ok(Self {
             format: config.format,
             sinks: Mutex::new(sinks),
@@ -155,18 +156,22 @@ impl<S: Subscriber> Layer<S> for LineLayer {
             line::write_message(event, &mut hash);
             &PROGRAM
         };
+
         // Repeated events are dropped here, before their fields are formatted.
         if !sampler.admits(now.as_secs(), &hash) {
             return;
         }
+
         let mut message = String::new();
         line::write_message(event, &mut message);
         let line = Line::new(event, now, &message);
         line.record();
+
         let text = match self.format {
             Format::Json => line.to_json(),
             Format::Console => line.to_console(),
         };
+
         let mut sinks = self.sinks.lock().unwrap_or_else(PoisonError::into_inner);
         for sink in sinks.iter_mut() {
             let written = match sink {
@@ -217,6 +222,7 @@ mod tests {
             outputs: vec![Output::File(path.clone())],
             ..LogConfig::default()
         });
+
         let (filter, handle) = reload::Layer::new(EventFilter { level: Level::WARN });
         let control = LevelControl { filter: handle };
         let subscriber = tracing_subscriber::registry().with(layer.unwrap().with_filter(filter));
@@ -231,6 +237,7 @@ mod tests {
             control.set(Level::ERROR);
             both("after");
         });
+
         let text = fs::read_to_string(path).unwrap();
         assert_eq!(text.lines().count(), 1, "{text}");
         assert!(text.contains("catena while"), "{text}");
@@ -251,12 +258,14 @@ mod tests {
                 "published \"local\" member"
             );
         });
+
         let value: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert!(
             text.starts_with("{\"level\":\"info\",\"ts\":\"20"),
             "{text}"
         );
         assert!(text.ends_with("}\n"));
+
         assert_eq!(value["msg"], "published \"local\" member");
         assert_eq!(value["local-member-id"], "8e9e05c52164694d");
         assert_eq!(value["took"], "1.5s");
@@ -268,6 +277,7 @@ mod tests {
             serde_json::json!(["http://a:1", "http://b:2"])
         );
         assert_eq!(value["address"], "[::1]:2379");
+
         let caller = value["caller"].as_str().unwrap();
         assert!(caller.starts_with("telemetry/subscriber.rs:"), "{caller}");
         assert_eq!(

@@ -65,10 +65,12 @@ impl Process {
             true => self.read_proc(),
             false => self.read_ps(),
         }
+
         let cpu_seconds = self.cpu_seconds.lock();
         let cpu_seconds = cpu_seconds.unwrap_or_else(PoisonError::into_inner);
         cpu_seconds.inc_by((platform::cpu_seconds() - cpu_seconds.get()).max(0.0));
         drop(cpu_seconds);
+
         let used = platform::open_files();
         let limit = open_files_max().unwrap_or_default();
         for gauge in [&self.open_fds, &self.fd_used] {

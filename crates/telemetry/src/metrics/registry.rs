@@ -135,6 +135,7 @@ impl Registry {
         if is_wanted(CPU_SECONDS, false) {
             self.process.refresh();
         }
+
         let list = self
             .collectors
             .list
@@ -186,16 +187,19 @@ mod tests {
     fn metrics_are_written_in_prometheus_format() {
         let registry = Registry::new().unwrap();
         registry.gauge("etcd_a", "A.").unwrap().set(2_147_483_648);
+
         let counters = registry
             .counters("etcd_b_total", "B.", &["z", "a"])
             .unwrap();
         counters.with_label_values(&["1", "2"]).inc();
+
         let buckets = Buckets::doubling(0.001, 2);
         registry
             .histogram("etcd_c", "C.", buckets)
             .unwrap()
             .observe(0.0015);
         registry.add_writer(|text| text.push_str("etcd_d 7\n"));
+
         let text = registry.render().unwrap();
         for line in [
             "etcd_d 7",

@@ -47,9 +47,11 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for ChildSpans {
         if let Some(id) = attributes.parent() {
             with_linked(id, &context, |linked| parent = Some(linked.span.clone()));
         }
+
         let (Some(parent), Some(own)) = (parent, context.span(id)) else {
             return;
         };
+
         let child = parent.child(SpanKind::Internal);
         if let Some(child) = &child {
             child.set_name(attributes.metadata().name());
@@ -150,6 +152,7 @@ mod tests {
     fn spans_of_a_handler_are_nested_children_without_secrets() {
         let recorder = Recorder::new(Sampling::default());
         recorder.start_spans();
+
         let caller = Some(SpanContext::new(7, 8, true));
         let request = recorder.tracer("shop").accept(caller, SpanKind::Server);
         let subscriber = tracing_subscriber::registry().with(layer());
@@ -163,6 +166,7 @@ mod tests {
             outer.in_scope(|| drop(info_span!("inner")));
             assert!(Span::current().is_none());
         });
+
         let (spans, _dropped) = recorder.take_spans();
         let [inner, outer] = [0, 1].map(|index| &spans[index].span);
         assert_eq!(
@@ -171,6 +175,7 @@ mod tests {
         );
         assert_eq!(inner.parent_span_id, outer.span_id);
         assert_eq!(outer.parent_span_id, request.context().span.to_be_bytes());
+
         let hidden = ["pwd", "form", "url"].map(|key| attribute(key, "[hidden]".into()));
         assert_eq!(
             outer.attributes[0],

@@ -100,9 +100,11 @@ impl Series {
         has_failed: bool,
     ) {
         static THREADS: AtomicUsize = AtomicUsize::new(0);
+
         thread_local! {
             static TABLE: usize = THREADS.fetch_add(1, Relaxed) % TABLES;
         }
+
         let key = (Arc::as_ptr(origin), kind, peer, detail);
         let key = self.hasher.hash_one(key);
         let Table(table) = &self.tables[TABLE.with(|table| *table)];
@@ -110,6 +112,7 @@ impl Series {
         if table.len() >= SERIES_MAX && !table.contains_key(&key) {
             return;
         }
+
         let figures = table.entry(key).or_insert_with(|| Figures {
             origin: origin.clone(),
             kind,
@@ -119,6 +122,7 @@ impl Series {
             errors: 0,
             latencies: Box::new([0; LATENCY_BUCKETS]),
         });
+
         figures.count = figures.count.saturating_add(1);
         figures.errors = figures.errors.saturating_add(has_failed.into());
         if let Some(latency) = latency {

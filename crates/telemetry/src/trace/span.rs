@@ -145,11 +145,13 @@ impl Span {
         if self.is_recording() {
             return Some(self.clone());
         }
+
         let sampler = &self.0.tracer.recorder()?.sampler;
         let is_slow = latency.is_some_and(|latency| latency >= sampler.settings.slow);
         if !((has_failed || is_slow) && sampler.keeps()) {
             return None;
         }
+
         let mut inner = Inner {
             tracer: self.0.tracer.clone(),
             context: self.0.context.clone(),
@@ -157,6 +159,7 @@ impl Span {
             ..*self.0
         };
         inner.start_record(started);
+
         let span = Self(Arc::new(inner));
         span.set("catena.sampled", Attribute::Boolean(false));
         Some(span)
@@ -262,6 +265,7 @@ impl Span {
                 }));
             });
         }
+
         SpanContext {
             sw8,
             ..context.clone()
@@ -291,6 +295,7 @@ impl Inner {
             attributes: sw8.collect(),
             ..otlp::Span::default()
         };
+
         let span = Mutex::new(Some(span));
         self.record = Some(Box::new(Record { started, span }));
     }

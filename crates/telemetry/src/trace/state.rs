@@ -38,6 +38,7 @@ fn parse<'a>(headers: impl Iterator<Item = &'a [u8]>) -> Option<Arc<str>> {
             members.push(member);
         }
     }
+
     while members.iter().map(|it| it.len() + 1).sum::<usize>() > BYTES_MAX + 1 {
         let long = members.iter().rposition(|it| it.len() > LONG_MEMBER_BYTES);
         members.remove(long.unwrap_or(members.len() - 1));
@@ -77,6 +78,7 @@ mod tests {
             let state = parse([given.as_bytes()].into_iter());
             assert_eq!(state.as_deref().unwrap_or_default(), expected);
         }
+
         for invalid in ["a=1,B=2", "a=1,b", "a=", "a=b=c", "@a=1", "a=é", ""] {
             assert_eq!(parse([invalid.as_bytes()].into_iter()), None, "{invalid}");
         }

@@ -117,6 +117,7 @@ impl Tracer {
             let (parent, context) = (parent.span, SpanContext { span, ..parent });
             return Span::new(self.clone(), context, Some(parent), kind, is_recording);
         }
+
         let trace = rng.random_range(1..=u128::MAX);
         let decision = recorder.map(|recorder| recorder.sampler.samples(trace));
         // A process that records nothing does not keep the called services from recording.

@@ -51,6 +51,7 @@ impl TlsSettings {
             None if is_for_peers && !self.trusts_any_server => Trust::system().ok(),
             None => None,
         };
+
         let mut faults = Vec::new();
         if let Some(chain) = self.identity.as_ref().and_then(Chain::read) {
             faults.extend(hosts.iter().filter_map(|host| chain.name_fault(host)));
@@ -59,6 +60,7 @@ impl TlsSettings {
                 chain.issuer_fault(trust.as_ref()?, KeyUsage::server_auth(), is_for_peers)
             }));
         }
+
         let outgoing = self.client_identity.as_ref().or(self.identity.as_ref());
         let outgoing = outgoing.filter(|_| is_for_peers && self.verifies_clients);
         if let Some(chain) = outgoing.and_then(Chain::read) {

@@ -51,6 +51,7 @@ impl Files {
             }),
             None => Reloader::new(Vec::new(), Trust::system),
         };
+
         let revoked = settings.revocation_list.clone();
         let revoked =
             revoked.map(|path| Reloader::new(vec![path.clone()], move || Revoked::read(&path)));
@@ -130,6 +131,7 @@ impl Files {
             {
                 return Err(CertificateError::Revoked.into());
             }
+
             match settings.allows(&PeerNames::of(certificate)) {
                 true => Ok(()),
                 false => Err(NAME_NOT_ALLOWED.into()),

@@ -119,6 +119,7 @@ impl TlsContext {
     /// Makes the handshake of a server, for HTTP/2 or HTTP/1.1.
     pub fn accept(&self, stream: Box<dyn Stream>) -> Handshake<'_, Accepted> {
         const PEER: &str = "the client";
+
         Box::pin(async move {
             let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
             let hello = hello.map_err(|error| Refusal {
@@ -129,6 +130,7 @@ impl TlsContext {
                 ..Refusal::of_handshake(&error, PEER)
             })?;
             let server_name = hello.client_hello().server_name().map(str::to_owned);
+
             let config = self.read(Files::server_config).await?;
             let stream = hello.into_stream(config).await.map_err(|error| Refusal {
                 server_name: server_name.unwrap_or_default(),

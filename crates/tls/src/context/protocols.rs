@@ -82,6 +82,7 @@ impl Protocols {
                 }
             }
         }
+
         let is_allowed = |suite: &&SupportedCipherSuite| match suite.tls13() {
             Some(_) => versions.contains(&TlsVersion::V13),
             None => {
@@ -89,6 +90,7 @@ impl Protocols {
                     && (suites.is_empty() || listed.contains(&suite.suite()))
             }
         };
+
         let (allowed, excluded): (Vec<_>, Vec<_>) =
             ring::DEFAULT_CIPHER_SUITES.iter().partition(is_allowed);
         if allowed.is_empty() {
@@ -96,6 +98,7 @@ impl Protocols {
                 "none of the cipher suites is supported: add one with ECDHE and with GCM or CHACHA20, or allow TLS 1.3",
             ));
         }
+
         let excluded = excluded.into_iter().map(SupportedCipherSuite::suite);
         Ok(Self {
             excluded: excluded.collect(),

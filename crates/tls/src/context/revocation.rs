@@ -51,6 +51,7 @@ fn serial_numbers(mut der: &[u8]) -> Option<BTreeSet<Vec<u8>>> {
     let _algorithm = take(&mut signed, SEQUENCE)?;
     let _issuer = take(&mut signed, SEQUENCE)?;
     take_time(&mut signed)?;
+
     let _next_update = take_time(&mut signed);
     let mut entries = match signed.first() {
         Some(&SEQUENCE) => take(&mut signed, SEQUENCE)?,

@@ -35,6 +35,7 @@ impl VerifyingKey {
             "RSA PUBLIC KEY" if Algorithm::RSA.contains(&algorithm) => der.as_slice(),
             _ => return None,
         };
+
         let key = Self::new(algorithm, bytes.to_vec());
         // The length of a point tells its curve.
         let fits = match algorithm {

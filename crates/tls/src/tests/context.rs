@@ -97,6 +97,7 @@ impl Authority {
             SEQUENCE,
             &[&content[5..content.len() - fields.optional.len()]],
         );
+
         let algorithm = der::take_whole(&mut &*fields.signature, SEQUENCE).unwrap();
         let signature = self.issuer.key().sign(&signed).unwrap();
         let signature = der::encode(BIT_STRING, &[&[0], &signature]);
@@ -113,6 +114,7 @@ impl Authority {
             reason_code: None,
             invalidity_date: None,
         });
+
         let params = CertificateRevocationListParams {
             this_update: date_time_ymd(2001, 1, 1),
             next_update: date_time_ymd(2002, 1, 1),
@@ -185,6 +187,7 @@ async fn unusual_client_certificates_pass_the_same_checks_as_others() {
         ),
         (root.issue("e", only_server), "not among the trusted"),
     ];
+
     for version in [V12, V13] {
         let mut server = root.server();
         server.protocols = Protocols::new(version..=version, &[]).unwrap();
@@ -229,6 +232,7 @@ async fn revocation_list_is_reloaded_and_covers_intermediate_certificates() {
     let client = open(&root.settings(intermediate.issue("ann", |_| {})));
     let mut server = root.server();
     server.revocation_list = Some(root.write("crl", root.revocation_list(&[])));
+
     let server = open(&server);
     let (other, revoking) = (
         root.revocation_list(&[7]),
@@ -237,6 +241,7 @@ async fn revocation_list_is_reloaded_and_covers_intermediate_certificates() {
     let both = [&other, &revoking].map(|list| section("X509 CRL", list));
     let both = format!("\u{feff}{}", both.concat().replace('\n', "\r\n"));
     assert_outcome(&handshake(&client, &server).await, "ann");
+
     for (content, expected) in [
         (&revoking[..], "is revoked"),
         // A damaged file leaves the previous list in use.
@@ -273,6 +278,7 @@ async fn allowed_names_apply_in_both_directions() {
             ..settings.clone()
         })
     };
+
     let refusal = "the certificate of the client has none of the allowed names";
     for (client, server, expected) in [
         (
@@ -345,6 +351,7 @@ async fn any_purpose_and_critical_policies_are_accepted_from_both_sides() {
         with_policies(params);
         add_critical(params, &[1, 2, 3]);
     });
+
     let for_mail = root.issue("b", |params| {
         with_policies(params);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::EmailProtection];
@@ -365,6 +372,7 @@ async fn any_purpose_and_critical_policies_are_accepted_from_both_sides() {
             assert_outcome(&outcome, refusal.unwrap_or_default());
         }
     }
+
     let nameless = root.issue("g", |params| add_critical(params, &[2, 5, 29, 32]));
     let outcome = handshake(&usual, &open(&root.settings(nameless))).await;
     assert_outcome(&outcome, "not valid for name");
@@ -400,6 +408,7 @@ fn faults_of_own_certificates_are_found() {
         for_localhost(params);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     });
+
     // The last column says whether the fault is fatal for clients and for peers.
     #[rustfmt::skip]
     let cases = [
@@ -410,6 +419,7 @@ fn faults_of_own_certificates_are_found() {
         (only_server, "clientAuth", [None, Some(true)]),
         (other.issue("e", for_localhost), "not signed by", [Some(false), Some(true)]),
     ];
+
     for (identity, cause, expected) in cases {
         let settings = root.settings(identity);
         for (is_for_peers, expected) in [false, true].into_iter().zip(expected) {

@@ -20,6 +20,7 @@ fn errors_name_the_file_and_the_reason() {
             read_key(&path).unwrap_err().to_string(),
         ]
     };
+
     let shown = format!("cannot use {}: ", path.display());
     for error in errors() {
         assert!(
@@ -28,6 +29,7 @@ fn errors_name_the_file_and_the_reason() {
         );
     }
     fs::write(&path, "port = 1\n").unwrap();
+
     let [certificates, roots, key] = errors();
     let expected = format!("{shown}it has no certificate in PEM format");
     assert_eq!([certificates, roots], [expected.clone(), expected]);
@@ -46,11 +48,13 @@ fn all_spellings_of_a_file_give_the_same_result() {
             .flat_map(bytes)
             .collect()
     };
+
     let disabled = Pair::new("c", &[]).certificate;
     let disabled: String = disabled.lines().map(|line| format!("# {line}\n")).collect();
     let certificates = parse_certificates(plain.as_bytes()).unwrap();
     let key = parse_key(plain.as_bytes()).unwrap();
     assert_eq!(certificates.len(), 2);
+
     for (name, file) in [
         ("byte-order marks", each(|part| format!("\u{feff}{part}"))),
         ("no final newlines", each(|part| part.trim_end().to_owned())),
@@ -89,6 +93,7 @@ fn errors_name_the_cause() {
         "EC PRIVATE KEY",
         b"\x30\x09\xa0\x07\x06\x05\x2b\x81\x04\x00\x21",
     );
+
     let reversed = other.certificate.clone() + certificate;
     let label = |text: &str, old: &str, new: &str| text.replace(old, &format!("{new} {old}"));
     for (certificates, key, expected) in [
@@ -119,6 +124,7 @@ fn errors_name_the_cause() {
         let error = parse_identity(certificates.as_bytes(), key.as_bytes()).unwrap_err();
         assert!(error.to_string().contains(expected), "{expected}: {error}");
     }
+
     let der = &parse_certificates(certificate.as_bytes()).unwrap()[0];
     let error = parse_certificates(der).unwrap_err().to_string();
     assert!(error.contains("such as DER"), "{error}");
@@ -134,6 +140,7 @@ fn no_error_contains_a_part_of_the_key() {
         let digits = error.matches(char::is_numeric).count();
         assert!(!parts.any(has) && digits < 24, "{error}");
     };
+
     for separator in ["\n", " ", "\\n", ""] {
         let key = key.replace('\n', separator);
         for at in 0..key.len() {

@@ -140,11 +140,13 @@ async fn a_server_names_what_a_client_sent_in_place_of_a_handshake() {
 #[tokio::test]
 async fn curves_hashes_and_wildcards_of_etcd_are_accepted() {
     const FILE: &str = include_str!("ecdsa.pem");
+
     let certificates = parse_certificates(FILE.as_bytes()).unwrap();
     let pair = |certificates: &[&[u8]]| Pair {
         certificate: String::from_iter(certificates.iter().map(|it| section("CERTIFICATE", it))),
         key: FILE.to_owned(),
     };
+
     let (authorities, members) = certificates.split_at(3);
     let authorities = pair(&Vec::from_iter(authorities.iter().map(|it| &it[..])));
     let connect = async |host, certificate: &[u8]| {
@@ -153,6 +155,7 @@ async fn curves_hashes_and_wildcards_of_etcd_are_accepted() {
         handshake_with(host, client, server(&own, &authorities)).await
     };
     assert_eq!(members.len(), 5);
+
     for member in members {
         assert_eq!(connect("a.etcd", member).await, ["", ""]);
         let mut forged = member.to_vec();
@@ -160,6 +163,7 @@ async fn curves_hashes_and_wildcards_of_etcd_are_accepted() {
         let [error, _] = connect("a.etcd", &forged).await;
         assert!(error.contains("not signed by a trusted"), "{error}");
     }
+
     for host in ["etcd", "a.b.etcd", "a.other"] {
         let [error, _] = connect(host, &members[0]).await;
         assert!(error.contains("not valid for name"), "{host}: {error}");

@@ -269,6 +269,7 @@ impl<'a, 'b> Encoder<'a, 'b> {
             );
             return Some(());
         };
+
         encode_key(1, WireType::LengthDelimited, &mut self.out);
         scalar::delimited(url.as_bytes(), &mut self.out);
         let start = self.begin(2, false);

@@ -33,6 +33,7 @@ fn with_proto_names(path: &str, roots: &[MessageDescriptor]) -> String {
         .iter()
         .find(|root| find(root, first).is_some())
         .cloned();
+
     let mut is_key = false;
     let names =
         path.split('.').map(
@@ -81,6 +82,7 @@ pub(super) fn of_body(field: &FieldDescriptor, json: &Json) -> Result<FieldMask>
         );
         return Err(Error::of(&reasons::BODY_TOO_LARGE).with_message(message));
     }
+
     let mut paths = collector.paths;
     if paths.is_empty() {
         paths.push(String::new());
@@ -112,6 +114,7 @@ impl Collector {
             Json::Object(values) if !values.is_empty() => values,
             _ => return self.add_path(),
         };
+
         let outer = self.path.len();
         for (name, json) in values {
             self.path.push('.');

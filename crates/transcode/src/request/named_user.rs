@@ -58,11 +58,13 @@ impl NamedUser {
                 Some(_) => return Err(invalid("type", "用户必须是文本", "the user must be text")),
             }
         }
+
         names.remove("");
         if names.len() > 1 {
             let english = "the request names two users: name only one";
             return Err(invalid("unique", "请求指定了两个用户", english));
         }
+
         if let Some(name) = names.pop_first() {
             encoder.parameter(&[], &self.field, USER, Some(&Json::Text(name)));
         }

@@ -41,6 +41,7 @@ impl Parameter {
             Some(_) if !field.is_map() => return None,
             key => key.map(str::to_owned),
         };
+
         Some(Self {
             name,
             parents,
@@ -71,6 +72,7 @@ impl Parameter {
                 None => parameters.push(parameter),
             }
         }
+
         check_oneofs(&parameters)?;
         Ok(parameters)
     }
@@ -116,6 +118,7 @@ impl Parameter {
                 None => return,
             }
         }
+
         if let (Json::Object(values), None) = (json, &self.key) {
             values.remove(self.field.json_name());
             values.remove(self.field.name());
@@ -160,11 +163,13 @@ fn check_oneofs(parameters: &[Parameter]) -> Result<()> {
             let Some(oneof) = field.containing_oneof() else {
                 continue;
             };
+
             let parents: Vec<_> = parameter
                 .path()
                 .take(depth)
                 .map(FieldDescriptor::number)
                 .collect();
+
             if *chosen
                 .entry((parents, oneof.name().to_owned()))
                 .or_insert(field)

@@ -51,16 +51,19 @@ impl RequestFields {
             Some(_) | None => Vec::new(),
         };
         parameters.extend(in_path);
+
         let fills_mask = request.method == Method::PATCH
             && binding.update_mask.as_ref().is_some_and(|mask| {
                 let mut given = parameters.iter().filter(|given| given.is_within([mask]));
                 given.all(Parameter::is_empty)
             });
+
         let content_type = match binding.takes_http_body {
             true => request.headers.get(header::CONTENT_TYPE),
             false => None,
         };
         let content_type = content_type.map(|kind| String::from_utf8_lossy(kind.as_bytes()));
+
         let query = request.uri.query().unwrap_or_default();
         let user = binding.user.clone();
         let user = user.map(|field| NamedUser::new(field, path, query));
@@ -109,6 +112,7 @@ impl RequestFields {
         if body.iter().all(u8::is_ascii_whitespace) {
             return Ok(());
         }
+
         let mut json = json::parse(body)?;
         if let Some(field) = field {
             if self.fills_mask {
@@ -117,6 +121,7 @@ impl RequestFields {
             }
             json = Json::Object([(field.name().to_owned(), json)].into());
         }
+
         for parameter in &self.parameters {
             parameter.remove_from(&mut json);
         }
@@ -171,6 +176,7 @@ mod tests {
         });
         let types = Arc::new(AnyTypes::new(pool));
         let binding = Binding::new(echo.clone(), bodies.as_ref(), types.clone()).unwrap();
+
         let (head, ()) = Request::post(format!("/?{query}"))
             .body(())
             .unwrap()
@@ -210,6 +216,7 @@ mod tests {
             "extra": {"any": ["json", null]},
             "unknown": 1,
         });
+
         let read = from_body(&body.to_string()).unwrap();
         let expected = json!({
             "id": "7",
@@ -226,6 +233,7 @@ mod tests {
             "extra": {"any": ["json", null]},
         });
         assert_eq!(read, expected);
+
         let as_in_proto_file = from_body(r#"{"id": 7, "customer_name": "Ann", "status": 1}"#);
         let expected = json!({"id": "7", "customerName": "Ann", "status": "OPEN"});
         assert_eq!(as_in_proto_file.unwrap(), expected);
@@ -245,6 +253,7 @@ mod tests {
             "createdAt": "2026-01-02T03:04:05Z",
             "note": "x",
         });
+
         assert_eq!(from_query(query).unwrap(), expected);
         assert_eq!(
             from_query("status=1&item.price=0.5").unwrap()["status"],
@@ -356,9 +365,11 @@ mod tests {
             "labels": {"a": 1}, "stock": 5, "card": "1", "cash": "2", "created_at": "today", "ratings": [1e400]}"#;
         let error = from_body(body).unwrap_err();
         assert!(error.is(&reasons::VALIDATION_FAILED));
+
         let violations = error.violations().iter();
         let mut fields: Vec<_> = violations.map(|violation| &*violation.field).collect();
         fields.sort_unstable();
+
         let expected = [
             "cash",
             "created_at",
@@ -371,6 +382,7 @@ mod tests {
             "stock",
         ];
         assert_eq!(fields, expected);
+
         for (query, field) in [
             ("id=x", "id"),
             ("id=1&id=2", "id"),

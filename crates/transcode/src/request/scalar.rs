@@ -100,10 +100,12 @@ fn whole_number(text: &str) -> Option<i128> {
     if whole.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     let significant = digits.trim_end_matches('0');
     if significant.is_empty() {
         return Some(0);
     }
+
     let zeros = exponent + whole.len() as i64 - significant.len() as i64;
     let scale = 10_i128.checked_pow(u32::try_from(zeros).ok()?)?;
     significant.parse::<i128>().ok()?.checked_mul(sign * scale)

@@ -36,6 +36,7 @@ pub(crate) async fn respond(
         Err(status) => return Err(format.call_error(status, call).await),
     };
     let (content_type, first) = format.http_body(first)?;
+
     let metadata = metadata::of_call(&call);
     let state = (call, format, closing, permit);
     let rest = stream::try_unfold(state, move |mut state| async move {
@@ -47,6 +48,7 @@ pub(crate) async fn respond(
         let (_, data) = format.http_body(message)?;
         Ok(Some((data, state)))
     });
+
     let parts = stream::once(ready(Ok(first))).chain(rest);
     let content_type = [(header::CONTENT_TYPE, content_type)];
     Ok((UNBUFFERED, metadata, content_type, Body::from_stream(parts)).into_response())

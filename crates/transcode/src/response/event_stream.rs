@@ -51,12 +51,14 @@ pub(crate) async fn respond(
         Ok(Ok(first)) => first,
         Err(_late) => None,
     };
+
     let metadata = metadata::of_call(&call);
     let writer = Arc::new(Writer {
         format,
         context: RequestContext::current(),
         _permit: permit,
     });
+
     let replies = stream::iter(first.map(Ok)).chain(call.into_messages());
     let replies = replies.then(move |message| writer.clone().write(message));
     Ok(match as_events {
@@ -68,6 +70,7 @@ pub(crate) async fn respond(
                     None => event,
                 }
             };
+
             // A page must close its `EventSource` at this event. Otherwise, the browser repeats
             // the request.
             let end = Event::default().event("end").data("{}");
@@ -102,6 +105,7 @@ impl Writer {
             .as_ref()
             .ok()
             .and_then(|message| self.format.event_id(message));
+
         let json = async {
             let error = match message {
                 Ok(message) => match self.format.json(message).await {
@@ -115,6 +119,7 @@ impl Writer {
                 .await
                 .unwrap_or_default()
         };
+
         match &self.context {
             Some(context) => (id, context.clone().scope(json).await),
             None => (id, json.await),

@@ -67,6 +67,7 @@ impl ResponseFormat {
                 self.json(message).await?,
             ),
         };
+
         let mut response = Response::new(Body::from(body));
         *response.status_mut() = self.binding.status;
         *response.headers_mut() = metadata::of_call(&call);
@@ -136,6 +137,7 @@ impl ResponseFormat {
         if details.is_empty() {
             return status.into();
         }
+
         let types = &self.binding.types;
         let write = |types: &mut TypeResolver<'_>| Ok(error_details::to_json(&details, types));
         // If reflection fails, the error of the call is more important.

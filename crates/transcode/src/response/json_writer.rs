@@ -50,6 +50,7 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
                 "messages are nested more than {DEPTH_MAX} levels deep"
             ));
         }
+
         self.depth += 1;
         match WellKnown::of(&message.descriptor()) {
             Some(kind) => self.well_known(kind, message)?,
@@ -59,6 +60,7 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
                 self.close(b'}');
             }
         }
+
         self.depth -= 1;
         Ok(())
     }
@@ -85,6 +87,7 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
             self.key("@type")?;
             self.json(url)?;
             self.out.push(b',');
+
             if has_value {
                 self.key("value")?;
                 self.message(&message)?;
@@ -92,6 +95,7 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
                 self.fields(&message)?;
             }
         }
+
         self.close(b'}');
         Ok(())
     }
@@ -177,6 +181,7 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
         let mut entries: Vec<_> = entries.iter().collect();
         entries.sort_unstable_by_key(|(key, _)| *key);
         self.out.push(b'{');
+
         for (key, value) in entries {
             let key = match key {
                 MapKey::String(key) => key,
@@ -188,6 +193,7 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
             };
             self.entry(key, value, &kind)?;
         }
+
         self.close(b'}');
         Ok(())
     }

@@ -89,6 +89,7 @@ impl AnyTypes {
         if known.files().len() >= FILES_MAX {
             return Ok(false);
         }
+
         let files = timeout(
             LOOKUP_TIMEOUT,
             reflection::read_symbol(transport, &known, name),
@@ -99,6 +100,7 @@ impl AnyTypes {
         let Some(files) = files? else {
             return Ok(false);
         };
+
         self.pool.rcu(|pool| {
             files.add_to(pool).unwrap_or_else(|error| {
                 tracing::warn!(name, %error, "the descriptor of a type is invalid");

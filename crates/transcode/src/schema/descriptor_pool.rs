@@ -41,6 +41,7 @@ fn add(mut pool: DescriptorPool, set: &[u8]) -> Result<DescriptorPool, String> {
     let set = DynamicMessage::decode(plain.descriptor(), set);
     let mut set = set.map_err(|error| error.to_string())?;
     check_sizes(&set, 0)?;
+
     let files = set
         .get_field_by_name_mut("file")
         .and_then(Value::as_list_mut);
@@ -51,12 +52,15 @@ fn add(mut pool: DescriptorPool, set: &[u8]) -> Result<DescriptorPool, String> {
     {
         editions::translate(file)?;
     }
+
     let added = pool.decode_file_descriptor_set(&set.encode_to_vec()[..]);
     added.map_err(|error| error.to_string())?;
+
     // The library looks at options and maps only when they are used, and panics then.
     for service in pool.services() {
         service.methods().for_each(|method| drop(method.options()));
     }
+
     let is_invalid_map = |entry: MessageDescriptor| entry.is_map_entry() && !is_valid_map(&entry);
     if pool.all_messages().any(is_invalid_map) {
         return Err("a map has no valid key or value".to_owned());
@@ -84,6 +88,7 @@ fn check_sizes(part: &DynamicMessage, mut name_bytes: usize) -> Result<(), Strin
         let value = part.get_field_by_name(field);
         name_bytes += value.as_deref().and_then(Value::as_str).map_or(0, str::len);
     }
+
     if name_bytes > NAME_BYTES_MAX {
         return Err(format!("a name is longer than {NAME_BYTES_MAX} bytes"));
     }
@@ -92,6 +97,7 @@ fn check_sizes(part: &DynamicMessage, mut name_bytes: usize) -> Result<(), Strin
     {
         return Err("the compiler has not resolved an option".to_owned());
     }
+
     for (_, value) in part.fields() {
         let values = value.as_list().unwrap_or(std::slice::from_ref(value));
         let mut parts = values.iter().filter_map(Value::as_message);

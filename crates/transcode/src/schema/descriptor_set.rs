@@ -61,8 +61,10 @@ fn parse(text: &str) -> Result<Methods, String> {
     if bytes.len() > BYTES_MAX {
         return Err(format!("a descriptor set of at most {BYTES_MAX} bytes"));
     }
+
     let invalid = "a descriptor set that protoc or buf has created";
     let set = FileDescriptorSet::decode(&bytes[..]).map_err(|_error| invalid.to_owned())?;
+
     // This pool has the files of `google/protobuf`.
     let pool = DescriptorPool::global();
     if let Some(missing) = missing_import(&set, &pool) {
@@ -71,6 +73,7 @@ fn parse(text: &str) -> Result<Methods, String> {
              (create it with protoc --include_imports)"
         ));
     }
+
     // The pool decodes the bytes itself, because `set` has lost the annotations `google.api.http`.
     let pool = with_files(&pool, &bytes)
         .map_err(|error| format!("a valid descriptor set (the error in this one is: {error})"))?;
@@ -116,6 +119,7 @@ mod tests {
         without_imports
             .file
             .retain(|file| file.name() == "shop.proto");
+
         let without_imports = without_imports.encode_to_vec();
         for (bytes, expected) in [
             (&b""[..], "with a gRPC service"),
@@ -129,6 +133,7 @@ mod tests {
             let error = parse(&BASE64_STANDARD.encode(bytes)).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
+
         let error = parse("hunter 2").unwrap_err();
         assert_eq!(error, "a descriptor set in base64");
     }

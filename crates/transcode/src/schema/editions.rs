@@ -59,12 +59,14 @@ pub(crate) fn translate(file: &mut DynamicMessage) -> Result<(), &'static str> {
         "editions" if EDITIONS.contains(&number(file, "edition")) => {}
         _ => return Err("a file is neither in proto2 or proto3, nor in the edition 2023 or 2024"),
     }
+
     let mut translator = Translator {
         features: Features::default().of(file),
         has_implicit_presence: false,
         has_enum_without_zero: false,
     };
     translator.scope(file);
+
     // Only proto3 has implicit presence, and only proto2 has enums that do not begin with 0. If a
     // file has both, responses lack the fields that have their default value.
     let syntax = match translator.has_implicit_presence && !translator.has_enum_without_zero {
@@ -90,6 +92,7 @@ impl Translator {
             let first = first.and_then(|first| first.get_field_by_name("number")?.as_i32());
             self.has_enum_without_zero |= first.is_some_and(|number| number != 0);
         }
+
         let mut maps = BTreeSet::new();
         for list in ["message_type", "nested_type"] {
             for message in items(scope, list) {
@@ -100,6 +103,7 @@ impl Translator {
                 }
             }
         }
+
         for list in ["field", "extension"] {
             for field in items(scope, list) {
                 // Maps are encoded in the same way with all features.
@@ -116,6 +120,7 @@ impl Translator {
         if number(field, "type") == Type::Message as i32 && features.message_encoding == DELIMITED {
             field.set_field_by_name("type", Value::EnumNumber(Type::Group as i32));
         }
+
         if number(field, "label") == Label::Repeated as i32 {
             if let Some(Value::Message(options)) = field.get_field_by_name_mut("options") {
                 let is_packed = features.repeated_encoding != EXPANDED;

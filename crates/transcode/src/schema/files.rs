@@ -80,10 +80,12 @@ impl Files {
             };
             encoding::message::encode(FILE, &empty, &mut set);
         }
+
         for (name, file) in &self.files {
             if pool.get_file_by_name(name).is_some() {
                 continue;
             }
+
             let mut encoded = file.encoded.clone();
             let used = file.used.iter();
             let needed: BTreeSet<_> = used
@@ -96,6 +98,7 @@ impl Files {
             }
             encoding::bytes::encode(FILE, &encoded, &mut set);
         }
+
         match set.is_empty() {
             true => Ok(pool.clone()),
             false => with_files(pool, &set),
@@ -130,10 +133,12 @@ impl File {
         for values in &proto.enum_type {
             file.define(proto.package(), values.name());
         }
+
         for message in &proto.message_type {
             file.add_message(proto.package(), message);
         }
         file.add_fields(&proto.extension);
+
         for method in proto.service.iter().flat_map(|service| &service.method) {
             file.add_used([method.input_type(), method.output_type()]);
         }

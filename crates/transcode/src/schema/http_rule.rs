@@ -78,6 +78,7 @@ fn add(
         ("PATCH", annotation.patch),
         (&custom.kind, custom.path),
     ];
+
     let mut paths = paths.into_iter();
     if let Some((http_method, path)) =
         paths.find(|(kind, path)| !kind.is_empty() && !path.is_empty())
@@ -93,6 +94,7 @@ fn add(
             },
         }));
     }
+
     for binding in annotation.additional_bindings {
         add(rules, method, binding);
     }
@@ -161,6 +163,7 @@ mod tests {
                 format!("{http} {} {grpc} [{request}] [{response}]", rule.path)
             })
             .collect();
+
         assert_eq!(
             rules,
             [

@@ -81,11 +81,13 @@ impl MethodCache {
             // Another request is reading them.
             return Ok(cached.methods);
         };
+
         // A read can have ended just before the lock was taken.
         let cached = self.last_read().unwrap_or(cached);
         if cached.instances != (self.instances)() {
             return self.read().await;
         }
+
         Ok(self.store(CachedMethods {
             check_at: Instant::now() + CHECK_INTERVAL,
             ..cached
@@ -109,6 +111,7 @@ impl MethodCache {
             Some(_) => NEXT_READ_TIMEOUT,
             None => FIRST_READ_TIMEOUT,
         };
+
         let instances = (self.instances)();
         let pool = match timeout(limit, reflection::read(&self.transport)).await {
             Ok(pool) => pool.map_err(Error::from),

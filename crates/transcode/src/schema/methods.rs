@@ -48,6 +48,7 @@ impl Methods {
                 }
             }
         }
+
         all.routes
             .sort_by_cached_key(|route| route.rule.path.priority());
         all
@@ -70,6 +71,7 @@ impl Methods {
                 );
             }
         };
+
         match Binding::of_rule(method.clone(), &rule, types.clone()) {
             Ok(binding) => self.routes.push(MethodRoute {
                 label: rule.path.to_string().into(),

@@ -42,6 +42,7 @@ impl PathTemplate {
             Some((path, verb)) if !verb.contains(['/', '}']) => (path, Some(verb.to_owned())),
             Some(_) | None => (text, None),
         };
+
         let (mut segments, mut fields) = (Vec::new(), Vec::new());
         let mut rest = path;
         while !rest.is_empty() {
@@ -64,6 +65,7 @@ impl PathTemplate {
                 rest = after;
             }
         }
+
         let before_last = segments.split_last()?.1;
         (!before_last.contains(&Segment::Rest)).then(|| Self {
             text: text.to_owned(),
@@ -81,11 +83,13 @@ impl PathTemplate {
         if !path.starts_with(&self.text[..self.literal_bytes]) && !path.contains('%') {
             return None;
         }
+
         let path = match &self.verb {
             Some(verb) => path.strip_suffix(verb.as_str())?.strip_suffix(':')?,
             None => path,
         };
         let parts = path.strip_prefix('/')?.split('/');
+
         let has_rest = self.segments.last() == Some(&Segment::Rest);
         let mut remaining = parts.clone();
         let mut fixed = self
@@ -96,6 +100,7 @@ impl PathTemplate {
         if !fits || (!has_rest && remaining.next().is_some()) {
             return None;
         }
+
         let parts: Vec<&str> = parts.collect();
         let fields = self.fields.iter().map(|field| {
             let Range { start, end } = field.segments;

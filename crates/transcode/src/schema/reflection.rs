@@ -88,6 +88,7 @@ async fn read_with(transport: &Transport, method: &'static str) -> Result<Descri
             tracing::debug!(service, "a gRPC service has no descriptor");
             continue;
         };
+
         match files.add_to(&pool) {
             Ok(larger) => pool = larger,
             Err(error) => {
@@ -127,12 +128,14 @@ impl<'a> Session<'a> {
                 Call::with_stream(self.transport, &path, HeaderMap::new(), input),
             )
         });
+
         let request = ServerReflectionRequest {
             message_request: Some(request),
             ..ServerReflectionRequest::default()
         };
         // If this fails, the stream has ended, and `call` returns the error.
         let _ended = requests.send(request.encode_to_vec().into()).await;
+
         let response = call.message().await?;
         let response = response.ok_or_else(|| invalid("the stream has ended"))?;
         let response = ServerReflectionResponse::decode(response).map_err(invalid)?;

@@ -56,6 +56,7 @@ async fn reply_is_in_the_envelope_with_default_values() {
     let request = empty(get("customer_name=Ann"));
     let response = call("Echo", None, request).await.unwrap();
     assert_eq!(response.status(), 200);
+
     let expected = json!({
         "code": 200,
         "message": "success",

@@ -85,6 +85,7 @@ fn descriptors_that_would_end_the_process_are_refused() {
     // Each file exports all files before it, so the number of paths doubles with each file.
     let names: Vec<_> = (0..30).map(|index| index.to_string()).collect();
     let ladder = (0..30).map(|index| exports(names[index].clone(), &names[..index]));
+
     let option = json!({"name": vec![json!({"namePart": "a", "isExtension": false}); 100]});
     for (files, expected) in [
         (json!([{"name": "a", "syntax": "proto4"}]), "edition 2023"),

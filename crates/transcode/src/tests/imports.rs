@@ -25,6 +25,7 @@ async fn service_works_if_imports_are_missing_or_have_other_names() {
         encoding::bytes::encode(1, &encoded, &mut set);
     }
     assert_eq!(FileDescriptorSet::decode(&set[..]).unwrap().file.len(), 2);
+
     let reflection = Builder::configure().register_encoded_file_descriptor_set(&set);
     let router = Routes::new(reflection.build_v1().unwrap()).into_axum_router();
     let transport = Outbound::without_limit().transport(router);

@@ -34,6 +34,7 @@ fn service(bytes: &'static [u8], trailers: Trailers) -> Transport {
                 HeaderValue::from_static(value),
             )
         });
+
         let trailers = Some(trailers.collect::<HeaderMap>()).filter(|all| !all.is_empty());
         let frames: Vec<_> = data
             .chain(trailers.map(Frame::trailers))
@@ -97,6 +98,7 @@ async fn any_that_cannot_be_converted_is_an_error_of_the_service() {
         .encode_to_vec()
     };
     let nested = (0..1000).fold(Vec::new(), |inner, _| pack("google.protobuf.Any", inner));
+
     let pool = descriptors::pool();
     let orders = pool.get_service_by_name("shop.Orders").unwrap();
     let method = orders
@@ -104,6 +106,7 @@ async fn any_that_cannot_be_converted_is_an_error_of_the_service() {
         .find(|method| method.name() == "Attachment")
         .unwrap();
     let binding = Arc::new(Binding::new(method, None, Arc::new(AnyTypes::new(pool))).unwrap());
+
     let without_reflection = Arc::new(service(b"", &[("grpc-status", "12")]));
     let format = ResponseFormat::new(binding, without_reflection, &HeaderMap::new());
     for (message, cause) in [

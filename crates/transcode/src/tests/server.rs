@@ -35,6 +35,7 @@ pub(super) fn start(reflection: Reflection) -> (Transport, Arc<AtomicUsize>) {
         Reflection::V1Alpha => Routes::new(builder.build_v1alpha().unwrap()),
         Reflection::None => Routes::default(),
     };
+
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = calls.clone();
     let router: Router = routes

@@ -46,6 +46,7 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
             let error = Error::of(&reasons::OVERLOADED).with_source(cause);
             return Err(error.with_retry_after(OVERLOAD_RETRY_AFTER));
         };
+
         let response = pin!(self.sender.send_once(&self.call));
         let result = match self.response_deadline {
             Some(deadline) => match deadline.enforce(response).await {
@@ -61,6 +62,7 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
             },
             None => response.await,
         };
+
         // The rest of the response is not limited, because a stream may last for hours.
         drop(permit);
         match result {
@@ -125,6 +127,7 @@ impl Attempt {
             let error = Error::of(&BREAKER_OPEN).with_source(cause);
             error.with_retry_after(after)
         })?;
+
         let deadline = Deadline::current();
         let times_left = [
             deadline.map(Deadline::remaining),

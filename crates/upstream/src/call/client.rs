@@ -65,6 +65,7 @@ impl<S: RequestSender> ProtectedClient<S> {
             Box::pin(loaded).await;
         }
         self.upstream.add_balancing(request, &mut options);
+
         let method = self.upstream.method(match S::PROTOCOL {
             Protocol::Grpc => request.uri().path().trim_start_matches('/'),
             Protocol::Http => request.method().as_str(),
@@ -79,9 +80,11 @@ impl<S: RequestSender> ProtectedClient<S> {
             level,
             response_deadline,
         };
+
         if let Some(timeout) = method.settings.timeout {
             call.call.limit(timeout);
         }
+
         let span = Span::current().and_then(|span| span.child(SpanKind::Internal));
         let response = match span.is_none() && method.cache.is_none() {
             true => call.with_retries().await?,
@@ -104,6 +107,7 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
         if let Some(span) = &span {
             span.set_name(&format!("call {}", method.service.name));
         }
+
         let response = Span::scope_of(span.clone().or_else(Span::current), async {
             match &method.cache {
                 // After a failed write, a cached response would report a success.
@@ -113,6 +117,7 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
                 Some(_) | None => self.with_retries().await,
             }
         });
+
         let response = response.await;
         if let (Some(span), Err(error)) = (span, &response) {
             span.fail(error.reason());

@@ -29,6 +29,7 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
         let Some(body) = self.call.read_body() else {
             return self.with_retries().await;
         };
+
         let key = RequestKey::new(self.call.head(), &body);
         let last = cache.get(&key, self.method.service.clock.now());
         let result = match &last {
@@ -41,6 +42,7 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
             }
             failure => failure,
         };
+
         match last {
             Some(last) => {
                 self.method.counters.count_stale_answer();

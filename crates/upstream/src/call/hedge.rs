@@ -41,6 +41,7 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
         let service = &self.method.service;
         let counters = &self.method.counters;
         service.hedge_budget.count_call(service.clock.now());
+
         let first = pin!(self.send_once(retries));
         let timer = pin!(sleep(delay));
         let first = match select(first, timer).await {
@@ -54,6 +55,7 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
             counters.count_refusal(Refusal::HedgeBudget);
             return first.await;
         }
+
         counters.count_hedge();
         let second = pin!(self.send_once(retries));
         let (earlier, other) = select(first, second).await.factor_first();
@@ -63,6 +65,7 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
         if self.level == IdempotencyLevel::ReadOnly || is_successful(&earlier) {
             return earlier;
         }
+
         let later = other.await;
         match is_successful(&later) {
             true => later,

@@ -64,12 +64,14 @@ impl<S: RequestSender> Attempts for ProtectedCall<'_, S> {
         if wait >= time_left || self.response_deadline.is_some_and(is_too_late) {
             return None;
         }
+
         let service = &self.method.service;
         if !service.retry_budget.spend(service.clock.now()) {
             let counters = &self.method.counters;
             counters.count_refusal(Refusal::RetryBudget);
             return None;
         }
+
         self.method.counters.count_retry();
         Some(wait)
     }
@@ -129,10 +131,12 @@ mod tests {
             let found = requested_wait(&headers);
             assert_eq!(found, wait.map(Duration::from_millis), "{name}: {value}");
         }
+
         let mut damaged = Status::unavailable("").into_http::<Body>();
         let headers = damaged.headers_mut();
         headers.insert(Status::GRPC_STATUS_DETAILS, "%".parse().unwrap());
         assert_eq!(requested_wait(headers), Some(Duration::ZERO));
+
         let error = Error::new(503, "BUSY", "busy").with_retry_after(Duration::from_secs(3));
         let response = Status::from(error).into_http::<Body>();
         let found = requested_wait(response.headers());

@@ -49,11 +49,13 @@ impl<'de> Deserialize<'de> for SplitSettings {
         if entries.len() > SPLIT_ENTRIES_MAX {
             return invalid(&format!("at most {SPLIT_ENTRIES_MAX} entries"));
         }
+
         let written = Vec::from_iter(entries.iter().map(|entry| entry.weight));
         let weights = Weight::resolve::<D::Error>(&written)?;
         if weights.iter().all(|weight| *weight == 0) {
             return invalid("at least one weight above 0");
         }
+
         let group = |(entry, weight): (SplitEntry, u32)| {
             let selector = Selector {
                 version: entry.version,
@@ -62,6 +64,7 @@ impl<'de> Deserialize<'de> for SplitSettings {
             };
             (selector, weight)
         };
+
         let mut groups: Vec<_> = entries.into_iter().zip(weights).map(group).collect();
         if !groups.iter().any(|(selector, _)| selector.is_empty()) {
             // A split never fails a call that another instance can take.

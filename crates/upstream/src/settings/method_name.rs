@@ -49,6 +49,7 @@ pub(super) fn problem(written: &str) -> Option<&'static str> {
         text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
             && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
     };
+
     let name = written.strip_prefix('/').unwrap_or(written);
     let can_match = match name.split_once('/') {
         Some((service, method)) => service.split('.').all(is_identifier) && is_identifier(method),
@@ -62,6 +63,7 @@ pub(super) fn problem(written: &str) -> Option<&'static str> {
         None if name == name.to_ascii_uppercase() => HTTP_METHODS.contains(&name),
         None => is_identifier(name),
     };
+
     (!can_match).then_some(
         "matches no method: use one HTTP method such as GET, or one gRPC method such as GetOrder \
          or shop.Orders/GetOrder",

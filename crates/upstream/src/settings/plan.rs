@@ -69,6 +69,7 @@ impl CallPlan {
                 timeout: method.timeout,
             }
         };
+
         // No method in the settings has this name.
         let (defaults, other) = (settings.method(" "), plan(" "));
         let mut http: Vec<(Vec<&str>, MethodPlan)> = Vec::new();
@@ -81,9 +82,11 @@ impl CallPlan {
                 None => http.push((vec![name], method)),
             }
         }
+
         let names = settings.method_names();
         let mut names = Vec::from_iter(names.filter(|it| method_name::problem(it).is_none()));
         names.sort_by_key(|name| !name.contains('/'));
+
         let methods = || names.iter().map(|it| settings.method(it)).chain([defaults]);
         let unsupported = [
             ("hedge", methods().any(|it| it.is_hedged)),
@@ -102,6 +105,7 @@ impl CallPlan {
                 settings.hash_key() == Some(&HashKey::User),
             ),
         ];
+
         let breaker = defaults.breaker;
         Self {
             algorithm: settings.algorithm(),

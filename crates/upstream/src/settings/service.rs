@@ -192,6 +192,7 @@ impl ServiceSettings {
                     || is_http_method(known, name) && is_lower_case(known)
             })
         };
+
         let idempotency = if is_in(&self.read_only) {
             IdempotencyLevel::ReadOnly
         } else if is_in(&self.idempotent) {
@@ -199,6 +200,7 @@ impl ServiceSettings {
         } else {
             IdempotencyLevel::Unknown
         };
+
         let find = |is_same: fn(&str, &str) -> bool, name: &str| {
             let mut methods = self.methods.iter();
             methods.find_map(|(known, method)| is_same(known, name).then_some(method))
@@ -206,6 +208,7 @@ impl ServiceSettings {
         let method = find(is_exactly, name)
             .or_else(|| find(is_exactly, short))
             .or_else(|| find(is_http_method, name));
+
         let service = ProtectionSettings {
             breaker: self.breaker,
             retries: self.retries,

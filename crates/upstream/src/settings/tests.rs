@@ -22,8 +22,10 @@ fn service(name: &str) -> ServiceName {
 async fn defaults_apply_without_settings() {
     let settings = read(json!({})).await.unwrap();
     assert_eq!(settings, UpstreamSettings::default());
+
     let settings = settings.of(&service("user"));
     assert_eq!(settings.concurrency(), 256);
+
     let expected = MethodSettings {
         timeout: None,
         idempotency: IdempotencyLevel::Unknown,
@@ -104,6 +106,7 @@ async fn http_methods_match_in_any_letter_case() {
     });
     let settings = read(json!({ "shop": shop })).await.unwrap();
     assert_eq!(settings.warnings(), []);
+
     let shop = settings.of(&service("shop"));
     let retries =
         ["GET", "PUT", "shop.Shop/Buy", "shop.Shop/Get"].map(|it| shop.method(it).retries);
@@ -147,6 +150,7 @@ async fn stronger_settings_replace_single_keys() {
             .unwrap()
             .of(&service("shop"))
     };
+
     let shared = shop(json!({"retries": 1, "split": [{"version": "2", "weight": 1}]})).await;
     let merged = shop(json!({"retries": 0})).await.or(shared.clone());
     assert_eq!(merged.method("GET").retries, 0);

@@ -90,6 +90,7 @@ fn events_of_all_threads_are_counted() {
             });
         }
     });
+
     let expected = Counts {
         total: 40_000,
         part: 20_000,
@@ -114,15 +115,18 @@ fn sre_breaker_follows_its_formula() {
             };
             let is_open = breaker.state(now) == BreakerState::Open;
             assert_eq!(is_open, refused > 0.0);
+
             let random = rng.random();
             let Ok(permit) = breaker.admit(now, || random) else {
                 assert!(random < refused, "{random} {refused}");
                 continue;
             };
             assert!(random >= refused, "{random} {refused}");
+
             let has_succeeded = rng.random_bool(success_ratio);
             breaker.report(permit, Some(has_succeeded), now);
             calls.add(now, Counts::one(has_succeeded));
+
             // A cancelled call changes nothing.
             breaker.report(permit, None, now);
         }
@@ -212,6 +216,7 @@ fn classic_breaker_follows_its_states() {
         window: Duration::from_secs(10),
         ..BreakerSettings::default()
     };
+
     for_histories(|rng| {
         let breaker = Breaker::new(&settings);
         let mut model = ClassicModel {
@@ -220,6 +225,7 @@ fn classic_breaker_follows_its_states() {
             outages: 0,
             outage: None,
         };
+
         let success_ratio = rng.random_range(0.3..1.0);
         let mut running = Vec::new();
         let mut now = Duration::ZERO;
@@ -236,6 +242,7 @@ fn classic_breaker_follows_its_states() {
                 breaker.report(permit, has_succeeded, now);
                 model.report(permit, has_succeeded, now);
             }
+
             let expected = match &model.outage {
                 None => BreakerState::Closed,
                 Some(outage) if now < outage.open_until => BreakerState::Open,
@@ -258,15 +265,18 @@ fn calls_that_began_before_an_outage_do_not_count_after_it() {
     };
     let failed = Duration::ZERO;
     let hanging = [(); 5].map(|()| admit(failed));
+
     for _ in 0..5 {
         breaker.report(admit(failed), Some(false), failed);
     }
     assert_eq!(breaker.state(failed), BreakerState::Open);
+
     let recovered = Duration::from_secs(5);
     for _ in 0..3 {
         breaker.report(admit(recovered), Some(true), recovered);
     }
     assert_eq!(breaker.state(recovered), BreakerState::Closed);
+
     let timed_out = Duration::from_secs(10);
     for permit in hanging {
         breaker.report(permit, Some(false), timed_out);
@@ -282,6 +292,7 @@ fn budgets_allow_a_share_of_the_calls() {
             true => Budget::for_hedges(),
             false => Budget::for_retries(),
         };
+
         let window = Duration::from_secs(10);
         let mut events = Events::new(window);
         let mut now = Duration::ZERO;
@@ -292,11 +303,13 @@ fn budgets_allow_a_share_of_the_calls() {
                 events.add(now, Counts::one(false));
                 continue;
             }
+
             let Counts { total, part } = events.sum(now);
             let allowed = match is_hedge {
                 true => total / 20,
                 false => total / 5 + 100,
             };
+
             let is_allowed = budget.spend(now);
             assert_eq!(is_allowed, part < allowed, "{part} of {total}");
             if is_allowed {
@@ -322,6 +335,7 @@ fn percentile_is_that_of_the_last_calls() {
                 let slower = last.len() * 5 / 100;
                 expected = last.iter().rev().nth(slower).copied();
             }
+
             assert_eq!(
                 latencies.percentile_95(),
                 expected.map(Duration::from_micros)

@@ -68,6 +68,7 @@ async fn callers_without_patience_do_not_open_the_breaker() {
     for result in join_all(calls).await {
         assert!(result.unwrap_err().is(&reasons::DEADLINE_EXCEEDED));
     }
+
     let method = upstream.method("POST");
     let state = method.breaker.state(method.service.clock.now());
     assert_eq!(state, BreakerState::Closed);

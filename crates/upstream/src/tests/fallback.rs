@@ -84,6 +84,7 @@ async fn only_read_only_grpc_methods_have_a_fallback() {
         let response = client.send(request("POST", path, &[])).await.unwrap();
         read(response).await
     };
+
     let fresh = ("user".to_owned(), false);
     assert_eq!(call("/shop.Shop/Get").await, fresh);
     assert_eq!(call("/shop.Shop/Put").await, fresh);
@@ -104,15 +105,18 @@ async fn service_that_never_responds_gets_a_fallback_and_opens_the_breaker() {
         request.extensions_mut().insert(ResponseDeadline(deadline));
         client.send(request).await
     };
+
     for is_stale in [false, true] {
         let response = read(call("/orders/7").await.unwrap()).await;
         assert_eq!(response, ("order".to_owned(), is_stale));
     }
+
     // The breaker opens after five failures in a row.
     for _ in 0..4 {
         let error = call("/orders/8").await.unwrap_err();
         assert!(error.is(&reasons::DEADLINE_EXCEEDED), "{error:?}");
     }
+
     let error = call("/orders/8").await.unwrap_err();
     assert!(error.is(&BREAKER_OPEN), "{error:?}");
 }

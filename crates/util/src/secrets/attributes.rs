@@ -98,6 +98,7 @@ mod tests {
             ("gen_ai.usage.input_tokens", "120"),
             ("token.type", "refresh"),
         ];
+
         for (key, marked) in cases {
             let parts = marked.split(['«', '»']).enumerate();
             let expected: String = parts.map(|(at, it)| [it, HIDDEN][at % 2]).collect();

@@ -71,6 +71,7 @@ fn secret_at(text: &str, at: usize, aliases: &HashSet<&str>) -> Option<Range<usi
             !c.is_ascii_alphanumeric() && !"$+,-./:=_".contains(c)
         })
     };
+
     match bytes[0] {
         b'e' if starts("enc:v") || starts("eyJ") => Some(word()),
         b'$' if HASHES.into_iter().any(starts) => Some(word()),
@@ -135,6 +136,7 @@ fn property_password(text: &str, space: usize) -> Option<Range<usize>> {
     let name = &text[before.len()..space];
     // `token expired` is a sentence.
     let is_setting = name.contains("pass") || name.contains(['-', '_', '.']);
+
     let is_first = || {
         before
             .trim_end_matches([' ', '\t'])
@@ -145,6 +147,7 @@ fn property_password(text: &str, space: usize) -> Option<Range<usize>> {
     if !(is_setting && is_secret_name(name.as_bytes()) && is_first()) {
         return None;
     }
+
     let line = text[space..].lines().next()?.trim_end();
     let value = line.trim_start();
     let is_value = !value.starts_with([':', '=']) && !value.contains(char::is_whitespace);
@@ -173,6 +176,7 @@ fn named_value(text: &str, separator: usize) -> Range<usize> {
     if text[..separator].ends_with('"') && text[next..].starts_with('"') {
         start = next;
     }
+
     let rest = &text[start..];
     let quotes = ["\"\"\"", "'''", "\"", "'"];
     if let Some(quote) = quotes.into_iter().find(|quote| rest.starts_with(quote)) {
@@ -181,6 +185,7 @@ fn named_value(text: &str, separator: usize) -> Range<usize> {
     if is_in_braces(text, separator) {
         return start..start + rest[..flow_length(rest)].trim_end().len();
     }
+
     let line = text[..separator].rfind('\n').map_or(0, |end| end + 1);
     let indent = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
     let own_indent = end_of(text, line, |c| !" \t-".contains(c)) - line;

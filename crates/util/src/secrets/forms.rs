@@ -105,6 +105,7 @@ fn by_form(text: &str, Range { start, end }: Range<usize>) -> Option<Range<usize
     if before.ends_with('$') && HASHES.iter().any(|it| text[start - 1..].starts_with(it)) {
         return Some(start - 1..end_of(text, start, ends_value));
     }
+
     let credential = || end + 1..end_of(text, end + 1, |c| !is_word(c) && !"+/=~".contains(c));
     match word {
         "-----BEGIN" => Some(start..pem_end(text, start)),
@@ -167,6 +168,7 @@ fn by_name(text: &str, word: Range<usize>) -> Option<Range<usize>> {
     if before.ends_with('<') && after.starts_with('>') && names_secret(name) {
         return element_text(text, word.end);
     }
+
     // As in `user[password]=`.
     let after_bracket = [("[", "]"), ("%", "%5D")]
         .iter()
@@ -175,15 +177,18 @@ fn by_name(text: &str, word: Range<usize>) -> Option<Range<usize>> {
         .unwrap_or(after)
         .trim_start_matches(['"', '\'', '\\']);
     let rest = after_quote.trim_start_matches(' ');
+
     let is_flag = name.starts_with('-');
     let separators = ["=>", "=", ":", "%3D", if is_flag { "," } else { "=" }];
     let separator = separators.into_iter().find(|it| rest.starts_with(it));
     let value = rest[separator.map_or(0, str::len)..].trim_start_matches([' ', '[']);
     let start = text.len() - value.len();
+
     // `sig` signs URLs of Azure, and `key` is the API key at Google.
     let is_parameter = before.ends_with(['?', '&'])
         || after_bracket.is_some()
         || (before.is_empty() && separator == Some("="));
+
     let is_oauth_code = || {
         name == "code"
             && value
@@ -193,6 +198,7 @@ fn by_name(text: &str, word: Range<usize>) -> Option<Range<usize>> {
                 .count()
                 == TOKEN_BYTES_MIN
     };
+
     let is_secret = match separator {
         Some(_) => {
             names_secret(name)
@@ -207,12 +213,14 @@ fn by_name(text: &str, word: Range<usize>) -> Option<Range<usize>> {
             (is_by || name.eq_ignore_ascii_case("password")) && text[word.end..].starts_with(" '")
         }
     };
+
     if !is_secret || value.starts_with(HIDDEN) {
         return None;
     }
     if text[..start].ends_with('[') {
         return Some(start..start + list_length(value));
     }
+
     // As in `Unexpected token: '<'`.
     if name == "token" && after.starts_with(": '") && quoted_length(value, "'") < 5 {
         return None;
@@ -223,6 +231,7 @@ fn by_name(text: &str, word: Range<usize>) -> Option<Range<usize>> {
     if value.starts_with(['"', '\'']) {
         return Some(start + 1..start + quoted_length(value, &value[..1]));
     }
+
     let is_header = ends_with(name, "authorization") || ends_with(name, "cookie");
     let is_end: fn(char) -> bool = match separator {
         Some(":") if is_header => |c| "\r\n\"]".contains(c),
@@ -234,6 +243,7 @@ fn by_name(text: &str, word: Range<usize>) -> Option<Range<usize>> {
         _ if is_parameter => |c| ends_value(c) || "&#".contains(c),
         _ => |c| ends_value(c) || "&;".contains(c),
     };
+
     let value = &text[start..end_of(text, start, is_end)];
     let is_password = name.to_ascii_lowercase().contains("passw") || ends_with(name, "pwd");
     let is_other = match separator {

@@ -42,6 +42,7 @@ pub fn is_secret_name(text: &[u8]) -> bool {
     if last_word.is_some_and(|it| it.eq_ignore_ascii_case("pass")) {
         return true;
     }
+
     let name = normalized(&end);
     let singular = name.strip_suffix('s').unwrap_or(&name);
     // The digest of a document would let a reader test guesses.

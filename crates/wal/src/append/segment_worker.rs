@@ -58,6 +58,7 @@ impl SegmentWorker {
             disk: runtime.disk.clone(),
             ended,
         };
+
         let (disk, dir) = (runtime.disk.clone(), dir.to_owned());
         let run = async move {
             while let Some(job) = queue.recv().await {
@@ -133,6 +134,7 @@ async fn fill_next(disk: &dyn Disk, dir: &Path, bytes: u64, next_segment: &Mutex
             }
         }
     }
+
     drop(next_segment);
     delete_unused(disk, dir);
 }

@@ -130,6 +130,7 @@ impl Writer {
             timer: OperationTimer::new(runtime.clock.clone()),
             lock,
         };
+
         writer.delete_purged();
         Ok(writer)
     }
@@ -180,6 +181,7 @@ impl Writer {
             let end = self.encode(std::mem::take(&mut batch.records));
             self.write_buffer(end)?;
         }
+
         let written = batch.callbacks.last().map_or(0, |(sequence, _)| *sequence);
         let segment = self.segment().clone();
         self.shared.mark_written(written, batch.permits, |index| {
@@ -190,6 +192,7 @@ impl Writer {
                 }
             }
         });
+
         let bytes = self.buffer.len();
         self.buffer.clear();
         self.buffer.shrink_to(BATCH_BYTES_MAX);
@@ -217,6 +220,7 @@ impl Writer {
                 applied.is_ok(),
                 "appends are checked before they are queued"
             );
+
             match record {
                 Record::Entry { index, .. } => {
                     self.index_updates.push(IndexUpdate::Append(EntryPosition {
@@ -233,6 +237,7 @@ impl Writer {
             }
             prev_crc = next;
         }
+
         self.tail.uncovered = true;
         LogPosition {
             offset: start.offset + self.buffer.len() as u64,
@@ -252,6 +257,7 @@ impl Writer {
             file.allocate(allocated)
                 .map_err(Error::io("allocate", path))?;
         }
+
         file.write_all_at(&self.buffer, self.tail.end.offset)
             .map_err(Error::io("write", path))?;
         self.allocated = allocated;
@@ -276,9 +282,11 @@ impl Writer {
                 observer.synced(self.last_sync, bytes);
             }
         }
+
         if let Some((durable, _)) = self.unsynced.last() {
             self.shared.state.lock().durable = *durable;
         }
+
         for (_, callback) in self.unsynced.drain(..) {
             callback(Ok(()));
         }
@@ -310,12 +318,14 @@ impl Writer {
                 (segment::create(disk, &path)?, segment::NEW_NAME)
             }
         };
+
         let header = SegmentHeader {
             sequence: self.segment().sequence + 1,
             salt: segment::generate_salt(&*self.runtime.random),
             previous_end: self.tail.end,
             log_state: self.log_state.clone(),
         };
+
         let from = self.dir.join(name);
         let (segment, start) = header.publish(disk, &self.dir, file, &from)?;
         self.allocated = segment
@@ -325,6 +335,7 @@ impl Writer {
         self.segments.push(segment);
         self.watermark = start.offset;
         self.segment_is_empty = true;
+
         self.tail = Tail {
             end: start,
             salt: header.salt,

@@ -38,6 +38,7 @@ impl Block {
         let file: &dyn File = &*self.segment.file;
         file.read_exact_at(&mut block, self.offset)
             .map_err(Error::io("read", &self.segment.path))?;
+
         let block = Bytes::from(block);
         let (mut at, mut prev_crc) = (0, self.prev_crc);
         while at < block.len() {
@@ -47,6 +48,7 @@ impl Block {
                 .and_then(RecordHeader::parse);
             let header = header.ok_or_else(|| damaged("the record is missing"))?;
             let end = at + RECORD_HEADER_BYTES + header.body_bytes;
+
             let frame = block
                 .get(at..end)
                 .ok_or_else(|| damaged("the record is truncated"))?;
@@ -105,6 +107,7 @@ impl Index {
             block.end = position.end;
             return;
         }
+
         self.blocks.push_back(Block {
             segment: segment.clone(),
             offset: position.offset,

@@ -44,6 +44,7 @@ impl<'a> BufferedFile<'a> {
         {
             return Ok(None);
         }
+
         let inside =
             offset >= self.start && offset + bytes as u64 <= self.start + self.bytes.len() as u64;
         if !inside {
@@ -53,6 +54,7 @@ impl<'a> BufferedFile<'a> {
             let read = self.file.read_exact_at(&mut self.bytes, offset);
             read.map_err(Error::io("read", self.path))?;
         }
+
         let at = (offset - self.start) as usize;
         Ok(Some(&self.bytes[at..at + bytes]))
     }

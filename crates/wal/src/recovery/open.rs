@@ -146,12 +146,14 @@ fn create_log(
     let file = segment::create(disk, &path)?;
     file.allocate(options.growth_bytes())
         .map_err(Error::io("allocate", &path))?;
+
     let header = SegmentHeader {
         sequence: 0,
         salt: segment::generate_salt(&*runtime.random),
         previous_end: LogPosition::default(),
         log_state: LogState::default(),
     };
+
     let (segment, end) = header.publish(disk, dir, file, &path)?;
     Ok(RecoveredLog {
         log_state: LogState::default(),
@@ -182,6 +184,7 @@ fn open_segments(
             let what = format!("the header belongs to segment {:016x}", header.sequence);
             return Err(Error::damaged(&path, 0, what));
         }
+
         let segment = Segment {
             sequence: *sequence,
             path,

@@ -73,6 +73,7 @@ impl<'a> SegmentScan<'a> {
                 Step::Invalid(what) => break Some(what),
             }
         };
+
         if let Some(end) = end {
             let what = match problem {
                 Some(what) => what,
@@ -81,6 +82,7 @@ impl<'a> SegmentScan<'a> {
             };
             return Err(self.damaged(what));
         }
+
         if let Some(batch_header) = self.find_later_batch()? {
             let what = problem.unwrap_or("the record is missing");
             let what = format!(
@@ -111,10 +113,12 @@ impl<'a> SegmentScan<'a> {
         else {
             return Ok(Step::Invalid("the record is longer than the file"));
         };
+
         let (kind, next) = match header.verify(frame, prev_crc) {
             Ok(verified) => verified,
             Err(what) => return Ok(Step::Invalid(what)),
         };
+
         let end = offset + frame.len() as u64;
         let body = &frame[RECORD_HEADER_BYTES..];
         let applied = match kind {
@@ -130,6 +134,7 @@ impl<'a> SegmentScan<'a> {
                 let Some(entry) = record::entry_index(body) else {
                     return Err(self.damaged("the entry is too short"));
                 };
+
                 self.uncovered = true;
                 let position = EntryPosition {
                     index: entry,
@@ -150,6 +155,7 @@ impl<'a> SegmentScan<'a> {
                 log_state.apply(&record)
             }
         };
+
         applied.map_err(|error| self.damaged(error.to_string()))?;
         self.at = LogPosition {
             offset: end,
@@ -168,6 +174,7 @@ impl<'a> SegmentScan<'a> {
                 continue;
             }
             self.torn = true;
+
             let found = page.windows(salt.len()).position(|bytes| bytes == salt);
             let Some(found) = found else {
                 // The last bytes may be the start of a salt, so they are searched again with the
@@ -177,6 +184,7 @@ impl<'a> SegmentScan<'a> {
                 offset += page.len() as u64 - keep;
                 continue;
             };
+
             let body_at = offset + found as u64;
             let batch_at = body_at.saturating_sub(RECORD_HEADER_BYTES as u64);
             if let Some(body) = self.file.get(body_at, BATCH_BODY_BYTES)?
@@ -198,6 +206,7 @@ impl<'a> SegmentScan<'a> {
         let (file, path) = (&last.segment.file, &last.segment.path);
         let end = self.at;
         self.rewrite(end.offset)?;
+
         let torn = self.torn.then(|| TornTail {
             path: path.clone(),
             offset: end.offset,
@@ -208,6 +217,7 @@ impl<'a> SegmentScan<'a> {
                 .map_err(Error::io("truncate", path))?;
         }
         file.sync().map_err(Error::io("sync", path))?;
+
         let tail = Tail {
             end,
             salt: self.salt,

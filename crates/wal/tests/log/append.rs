@@ -120,15 +120,18 @@ async fn truncation_survives_a_crash() {
     wal.write(vec![truncate(35)]).await.unwrap();
     wal.write(entries(36..=50, 2)).await.unwrap();
     wal.write(vec![truncate(200)]).await.unwrap();
+
     let mut change = vec![truncate(40)];
     change.extend(entries(41..=45, 3));
     wal.write(change).await.unwrap();
+
     let term = |index| match index {
         0..36 => 1,
         36..41 => 2,
         _ => 3,
     };
     assert_entries(&wal, 1..=45, term);
+
     let copy = crashed(dir.path());
     let (wal, _) = open(copy.path()).unwrap();
     assert_entries(&wal, 1..=45, term);
@@ -169,12 +172,14 @@ async fn a_record_larger_than_a_segment_and_the_queue_fits() {
         ..options()
     };
     let (wal, _) = Wal::open(&Runtime::system(), dir.path(), options).unwrap();
+
     let large = Bytes::from(vec![7; 3 * SEGMENT_BYTES as usize]);
     wal.write(entries(1..=2, 1)).await.unwrap();
     wal.write(vec![entry(3, large.clone())]).await.unwrap();
     wal.write(vec![entry(4, large.clone())]).await.unwrap();
     wal.write(entries(5..=6, 1)).await.unwrap();
     wal.close().await;
+
     let (wal, _) = open(dir.path()).unwrap();
     assert_eq!(wal.read(3, 9, 0).unwrap(), [(3, large.clone())]);
     assert_eq!(wal.read(4, 5, 0).unwrap(), [(4, large)]);
@@ -270,6 +275,7 @@ async fn inline_append_is_durable_when_it_returns() {
             done.send((result.is_ok(), thread::current().id())).unwrap();
         };
         wal.append_inline(entries([index], 1), done).await.unwrap();
+
         // A slow disk or a busy writer may leave the write to the writer's thread.
         let (is_durable, by) = durable.recv_timeout(WAIT_MAX).unwrap();
         assert!(is_durable);
@@ -281,6 +287,7 @@ async fn inline_append_is_durable_when_it_returns() {
         }
     }
     assert!(here > 0, "the writer was never idle");
+
     wal.close().await;
     let (wal, _) = open(dir.path()).unwrap();
     assert_entries(&wal, 1..=100, |_| 1);
@@ -302,6 +309,7 @@ async fn inline_and_queued_appends_keep_their_order() {
             _ => wal.append(entries([index], 1), done).await.unwrap(),
         }
     }
+
     wal.sync().await.unwrap();
     let expected: Vec<u64> = (1..=600).collect();
     assert_eq!(*calls.lock().unwrap(), expected);
@@ -321,10 +329,12 @@ async fn commit_positions_are_written_with_the_next_record_or_at_close() {
         let (_, recovered) = open(copy.path()).unwrap();
         assert_eq!(recovered.commit, Some(index.to_string().into()));
     }
+
     for index in 21..=1000 {
         wal.append(vec![commit(index)], |_| {}).await.unwrap();
     }
     wal.close().await;
+
     let (_, recovered) = open(dir.path()).unwrap();
     assert_eq!(recovered.commit, Some("1000".into()));
 }

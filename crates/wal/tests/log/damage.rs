@@ -138,6 +138,7 @@ async fn damage_in_an_older_segment_is_refused() {
     wal.write(entries(61..=120, 1)).await.unwrap();
     wal.write(entries(121..=180, 1)).await.unwrap();
     wal.close().await;
+
     let files = segments(dir.path());
     for path in &files[..files.len() - 1] {
         let whole = fs::read(path).unwrap();
@@ -162,6 +163,7 @@ async fn a_missing_segment_is_refused() {
         wal.write(entries([index], 1)).await.unwrap();
     }
     wal.close().await;
+
     let files = segments(dir.path());
     for missing in &files[..files.len() - 1] {
         let copy = crashed(dir.path());
@@ -197,15 +199,18 @@ async fn value_cannot_forge_a_batch_header() {
     // gets it as the value of an entry.
     let copied = whole[last..last + 37].to_vec();
     fs::remove_file(&path).unwrap();
+
     let (wal, _) = open(dir.path()).unwrap();
     wal.write(entries(1..=3, 1)).await.unwrap();
     wal.write(vec![entry(4, copied)]).await.unwrap();
+
     let torn = crashed(dir.path());
     let path = &segments(torn.path())[0];
     let mut file = fs::read(path).unwrap();
     let end = used(&file).end;
     file[end - 60] ^= 1;
     fs::write(path, file).unwrap();
+
     let (wal, recovered) = open(torn.path()).unwrap();
     assert_eq!(recovered.last, Some(3));
     wal.close().await;

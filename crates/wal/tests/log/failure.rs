@@ -134,10 +134,12 @@ async fn a_failed_sync_is_final_and_never_tried_again() {
     let (wal, _) = Wal::open(&disk.runtime(), dir.path(), one_segment()).unwrap();
     wal.write(entries(1..=3, 1)).await.unwrap();
     disk.syncs.store(0, Ordering::SeqCst);
+
     let failed = wal.failed();
     let first = wal.write(entries([4], 1)).await.unwrap_err();
     assert!(matches!(first, Error::Io { action: "sync", .. }), "{first}");
     assert_eq!(failed.await.to_string(), first.to_string());
+
     for _ in 0..3 {
         let later = wal.write(entries([5], 1)).await.unwrap_err();
         assert_eq!(later.to_string(), first.to_string());
@@ -145,6 +147,7 @@ async fn a_failed_sync_is_final_and_never_tried_again() {
         assert_eq!(later.to_string(), first.to_string());
     }
     assert_eq!(disk.failed_syncs.load(Ordering::SeqCst), 1);
+
     wal.close().await;
     let (wal, _) = open(dir.path()).unwrap();
     assert_eq!(wal.bounds().0, Some(1));
@@ -157,14 +160,17 @@ async fn failed_inline_sync_ends_the_log() {
     let (wal, _) = Wal::open(&disk.runtime(), dir.path(), Options::default()).unwrap();
     wal.write(entries(1..=3, 1)).await.unwrap();
     disk.syncs.store(0, Ordering::SeqCst);
+
     let failed = wal.failed();
     let (calls, answer) = tokio::sync::oneshot::channel();
     let done = move |result: Result<(), Error>| calls.send(result).unwrap();
     wal.append_inline(entries([4], 1), done).await.unwrap();
+
     let error = answer.await.unwrap().unwrap_err();
     assert!(matches!(error, Error::Io { action: "sync", .. }), "{error}");
     assert_eq!(failed.await.to_string(), error.to_string());
     assert!(wal.append_inline(entries([5], 1), |_| {}).await.is_err());
+
     wal.close().await;
     let (wal, _) = open(dir.path()).unwrap();
     assert_eq!(wal.bounds().0, Some(1), "the log cannot be opened again");
@@ -176,6 +182,7 @@ async fn waiting_callbacks_get_the_error_in_order() {
     let disk = FaultyDisk::new();
     let (wal, _) = Wal::open(&disk.runtime(), dir.path(), one_segment()).unwrap();
     disk.syncs.store(0, Ordering::SeqCst);
+
     let (calls, mut seen) = tokio::sync::mpsc::channel(100);
     let mut queued = Vec::new();
     for index in 1..=50 {
@@ -187,8 +194,10 @@ async fn waiting_callbacks_get_the_error_in_order() {
             queued.push((index, false));
         }
     }
+
     drop(calls);
     wal.failed().await;
+
     let mut answers = Vec::new();
     while let Some(answer) = seen.recv().await {
         answers.push(answer);

@@ -108,6 +108,7 @@ async fn run(steps: Vec<Step>, cache_bytes: usize) {
     let runtime = Runtime::system();
     let mut dir = tempfile::tempdir().unwrap();
     let (mut wal, _) = Wal::open(&runtime, dir.path(), options.clone()).unwrap();
+
     let mut model = Model::default();
     for step in steps {
         match step {

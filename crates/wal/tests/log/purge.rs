@@ -78,9 +78,11 @@ async fn purged_segments_that_reappear_after_a_crash_are_ignored() {
     for index in 1..=100 {
         wal.write(entries([index], 1)).await.unwrap();
     }
+
     let all = crashed(dir.path());
     wal.write(vec![purge(90)]).await.unwrap();
     wal.close().await;
+
     for back in [0, 2] {
         let copy = crashed(dir.path());
         let returned = &segments(all.path())[back];

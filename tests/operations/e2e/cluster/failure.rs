@@ -49,6 +49,7 @@ async fn a_vote_refuses_no_call_that_requires_a_leader(f: &Fixture<'_>) -> Resul
         .header
         .context("a header")?
         .member_id;
+
     let mut maintenance = f.cluster.client(leader)?.maintenance();
     let refusal = async {
         loop {
@@ -64,6 +65,7 @@ async fn a_vote_refuses_no_call_that_requires_a_leader(f: &Fixture<'_>) -> Resul
             }
         }
     };
+
     tokio::select! {
         status = refusal => Err(status.into()),
         moved = maintenance.move_leader(MoveLeaderRequest { target_id }) => Ok(moved.map(drop)?),
@@ -73,6 +75,7 @@ async fn a_vote_refuses_no_call_that_requires_a_leader(f: &Fixture<'_>) -> Resul
 async fn minority_refuses_linearizable_requests(f: &mut Fixture<'_>) -> Result<()> {
     f.ok(&["put", "k", "v"])?;
     f.cluster.hashes().await?;
+
     let client = f.cluster.client(0)?;
     let mut watch = WatchStream::open_with(&client, &[("hasleader", "true")]);
     watch
@@ -81,20 +84,24 @@ async fn minority_refuses_linearizable_requests(f: &mut Fixture<'_>) -> Result<(
             ..Default::default()
         })
         .await?;
+
     for index in [1, 2] {
         f.cluster.members[index].kill()?;
     }
+
     let serializable = RangeRequest {
         serializable: true,
         ..get("k")
     };
     ensure!(client.range(serializable).await?.count == 1);
+
     let ended = watch
         .next_or_end()
         .await?
         .context("the watch ends with an error")?;
     let ended = ended.err().context("the watch ends with an error")?;
     ensure!(ended.message() == "etcdserver: no leader", "{ended:?}");
+
     let address = f.cluster.members[0].address();
     let unhealthy = wait_until("the health check fails", FAILOVER_TIMEOUT, async || {
         http_get(&address, "/health")
@@ -104,6 +111,7 @@ async fn minority_refuses_linearizable_requests(f: &mut Fixture<'_>) -> Result<(
     });
     ensure!(unhealthy.await?.body.contains("RAFT NO LEADER"));
     ensure!(client.status().await?.errors == ["etcdserver: no leader"]);
+
     // No request hangs: a member answers after its own request timeout.
     let (read, write, lease) = tokio::join!(
         client.get("k"),
@@ -111,8 +119,10 @@ async fn minority_refuses_linearizable_requests(f: &mut Fixture<'_>) -> Result<(
         client.time_to_live(1)
     );
     ensure!(read.is_err() && write.is_err(), "{read:?} {write:?}");
+
     let refused = lease.err().context("there is no leader to ask")?;
     ensure!(refused.message() == "etcdserver: no leader", "{refused}");
+
     let addition = MemberAddRequest {
         peer_urls: vec!["http://127.0.0.1:9".to_owned()],
         is_learner: false,
@@ -120,6 +130,7 @@ async fn minority_refuses_linearizable_requests(f: &mut Fixture<'_>) -> Result<(
     let refused = client.cluster().member_add(addition).await.err();
     let refused = refused.context("a member was added")?;
     ensure!(refused.message() == errors::UNHEALTHY.text, "{refused:?}");
+
     f.cluster.start_all().await?;
     client.put("k", "x").await?;
     Ok(())
@@ -132,6 +143,7 @@ async fn full_member_without_clients_raises_its_alarm(f: &mut Fixture<'_>) -> Re
     full.add_flag("--quota-backend-bytes=1000000");
     full.start()?;
     full.ready().await?;
+
     let id = f.cluster.client(1)?.status().await?.header;
     let id = id.context("a header")?.member_id;
     let client = f.cluster.client(0)?;
@@ -140,6 +152,7 @@ async fn full_member_without_clients_raises_its_alarm(f: &mut Fixture<'_>) -> Re
         (written.err()?.message() == errors::NO_SPACE.text).then_some(())
     })
     .await?;
+
     let alarms = f.ok(&["alarm", "list"])?;
     ensure!(
         alarms.contains(&id.to_string()) && alarms.lines().count() == 1,
@@ -152,12 +165,14 @@ async fn stopping_leader_transfers_leadership(f: &mut Fixture<'_>) -> Result<()>
     f.ok(&["put", "k", "v"])?;
     let leader = f.cluster.leader().await?;
     let (one, other) = (f.cluster.client(leader + 1)?, f.cluster.client(leader + 2)?);
+
     f.cluster.members[leader].terminate()?;
     wait_until("a write succeeds", FAILOVER_TIMEOUT, async || {
         let write = timeout(Duration::from_millis(250), one.put("k", "w"));
         write.await.ok()?.ok()
     })
     .await?;
+
     // The real etcd aborts reads that are pending while the leader changes.
     let found = wait_until("a read succeeds", FAILOVER_TIMEOUT, async || {
         timeout(Duration::from_secs(2), other.get("k"))
@@ -167,6 +182,7 @@ async fn stopping_leader_transfers_leadership(f: &mut Fixture<'_>) -> Result<()>
     });
     ensure!(&found.await?.kvs[0].value()[..] == b"w");
     f.cluster.members[leader].stop()?;
+
     let log = f.cluster.members[leader].log();
     ensure!(
         log.contains("leadership transfer finished"),
@@ -181,6 +197,7 @@ async fn lease_survives_a_leader_failure(f: &mut Fixture<'_>) -> Result<()> {
     let lease = client.grant(5, 0).await?.id;
     f.ok(&["put", "k", "v", &format!("--lease={lease:x}")])?;
     f.cluster.members[leader].kill()?;
+
     // The new leader renews the lease even if it was elected after the lease's deadline.
     let renewed = wait_until("the lease is renewed", FAILOVER_TIMEOUT, async || {
         timeout(Duration::from_secs(1), client.keep_alive(lease))
@@ -190,6 +207,7 @@ async fn lease_survives_a_leader_failure(f: &mut Fixture<'_>) -> Result<()> {
     });
     ensure!(renewed.await?.ttl == 5);
     ensure!(client.get("k").await?.count == 1);
+
     let expired = wait_until("the lease expires", FAILOVER_TIMEOUT, async || {
         client.get("k").await.ok().filter(|found| found.count == 0)
     });
@@ -200,10 +218,12 @@ async fn lease_survives_a_leader_failure(f: &mut Fixture<'_>) -> Result<()> {
 async fn log_is_json_without_errors(f: &mut Fixture<'_>) -> Result<()> {
     f.ok(&["put", "k", "v"])?;
     f.ok(&["compaction", "2"])?;
+
     let catena = f.cluster.setup.target.is_catena();
     for member in &mut f.cluster.members {
         member.stop()?;
         let log = member.log();
+
         // etcd logs two errors in normal operation: its listeners closing during shutdown, and a
         // storage version that it cannot raise before its first entry is applied.
         let stopping = |line: &&str| !catena && line.contains("received signal");
@@ -215,6 +235,7 @@ async fn log_is_json_without_errors(f: &mut Fixture<'_>) -> Result<()> {
         {
             check_line(line).with_context(|| line.to_owned())?;
         }
+
         for message in [
             "ready to serve client requests",
             "received signal; shutting down",
@@ -236,6 +257,7 @@ fn check_line(line: &str) -> Result<()> {
         ["debug", "info", "warn"].contains(&level),
         "an error in normal operation"
     );
+
     let (_, fraction) = ts
         .split_once('.')
         .context("no fraction of a second in the time")?;
@@ -251,6 +273,7 @@ async fn periodic_compaction_removes_old_revisions(f: &Fixture<'_>) -> Result<()
     f.ok(&["put", "k", "1"])?;
     let revision = f.revision().await?.to_string();
     f.ok(&["put", "k", "2"])?;
+
     wait_until(
         "the old revision is compacted",
         FAILOVER_TIMEOUT,

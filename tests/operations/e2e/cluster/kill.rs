@@ -42,6 +42,7 @@ async fn acknowledged_writes_survive_kills_of_a_cluster(f: &mut Fixture<'_>) -> 
         wait_for_writes(&load)
             .await
             .with_context(|| format!("round {round}"))?;
+
         if round % KILL_ALL_EVERY == KILL_ALL_EVERY - 1 {
             for member in &mut f.cluster.members {
                 member.kill()?;
@@ -59,16 +60,19 @@ async fn acknowledged_writes_survive_kills_of_a_cluster(f: &mut Fixture<'_>) -> 
                 .await
                 .with_context(|| format!("round {round}"))?;
         }
+
         f.cluster
             .start_all()
             .await
             .with_context(|| format!("round {round}"))?;
     }
     wait_for_writes(&load).await?;
+
     let acknowledged = load.stop().await?;
     for index in 0..3 {
         verify_acknowledged(&f.cluster.client(index)?, &acknowledged).await?;
     }
+
     let hashes = f.cluster.hashes().await?;
     ensure!(
         hashes.windows(2).all(|pair| pair[0].hash == pair[1].hash),

@@ -41,6 +41,7 @@ async fn members_bootstrap_in_any_order(f: &Fixture<'_>) -> Result<()> {
     // The third member starts alone and waits, which its log shows. With the second there is a
     // quorum. The first joins after data was written.
     cluster.members[2].start()?;
+
     let third = &cluster.members[2];
     wait_until(
         "the third member has logged its start",
@@ -51,6 +52,7 @@ async fn members_bootstrap_in_any_order(f: &Fixture<'_>) -> Result<()> {
     cluster.members[1].start()?;
     cluster.members[1].ready().await?;
     cluster.members[2].ready().await?;
+
     cluster.client(1)?.put("k", "v").await?;
     cluster.members[0].start()?;
     cluster.members[0].ready().await?;
@@ -93,8 +95,10 @@ async fn add_member(f: &mut Fixture<'_>, name: &str, learner: bool) -> Result<us
     let peer_urls = format!("--peer-urls={url}");
     let mut args = vec!["member", "add", name, &peer_urls];
     args.extend(learner.then_some("--learner"));
+
     let endpoint = f.cluster.members[0].address();
     args.extend(["--endpoints", &endpoint]);
+
     // etcd refuses membership changes until its voters have been connected for 5 s.
     let printed = wait_until("the member is added", CATCH_UP_TIMEOUT, async || {
         f.ok(&args).ok()
@@ -105,6 +109,7 @@ async fn add_member(f: &mut Fixture<'_>, name: &str, learner: bool) -> Result<us
         "{printed}"
     );
     ensure!(printed.contains(&format!("{name}={url}")), "{printed}");
+
     let index = f.cluster.members.len() - 1;
     f.cluster.members[index].start()?;
     Ok(index)
@@ -155,6 +160,7 @@ async fn learner_joins_and_is_promoted(f: &mut Fixture<'_>) -> Result<()> {
             .filter(|found| found.count == 1)
     });
     caught_up.await?;
+
     let refused = client
         .get("k")
         .await
@@ -169,10 +175,12 @@ async fn learner_joins_and_is_promoted(f: &mut Fixture<'_>) -> Result<()> {
         http_get(&address, "/livez").await?.status == 200
             && http_get(&address, "/readyz").await?.status == 503
     );
+
     let id = format!(
         "{:x}",
         client.status().await?.header.unwrap_or_default().member_id
     );
+
     let endpoint = f.cluster.members[0].address();
     let promote = ["member", "promote", &id, "--endpoints", &endpoint];
     wait_until("the learner is promoted", CATCH_UP_TIMEOUT, async || {
@@ -195,12 +203,14 @@ async fn removed_member_stops(f: &mut Fixture<'_>) -> Result<()> {
         .header
         .unwrap_or_default()
         .member_id;
+
     let (id, endpoint) = (format!("{id:x}"), f.cluster.members[leader].address());
     let remove = ["member", "remove", &id, "--endpoints", &endpoint];
     wait_until("the member is removed", CATCH_UP_TIMEOUT, async || {
         f.ok(&remove).ok()
     })
     .await?;
+
     let member = &mut f.cluster.members[index];
     wait_until("the removed member exits", CATCH_UP_TIMEOUT, async || {
         member.exited()
@@ -225,6 +235,7 @@ async fn check_return(f: &mut Fixture<'_>, missed_writes: usize, by_snapshot: bo
     let load = Load::start(&endpoints(f.cluster), 8);
     let index = (f.cluster.leader().await? + 1) % 3;
     f.cluster.members[index].kill()?;
+
     let begin = load.acknowledged();
     wait_until(
         "the missed writes are acknowledged",
@@ -234,13 +245,16 @@ async fn check_return(f: &mut Fixture<'_>, missed_writes: usize, by_snapshot: bo
     .await?;
     f.cluster.members[index].start()?;
     f.cluster.members[index].ready().await?;
+
     let back = load.acknowledged();
     wait_until("writes succeed again", CATCH_UP_TIMEOUT, async || {
         (load.acknowledged() > back + 50).then_some(())
     })
     .await?;
+
     let acknowledged = load.stop().await?;
     verify_acknowledged(&f.cluster.client(index)?, &acknowledged).await?;
+
     let log = f.cluster.members[index].log();
     // The first message is etcd's, the second Catena's.
     let installed_snapshot =
@@ -256,6 +270,7 @@ async fn paused_leader_serves_no_stale_read(f: &mut Fixture<'_>) -> Result<()> {
     f.ok(&["put", "k", "old"])?;
     let leader = f.cluster.leader().await?;
     f.cluster.members[leader].pause()?;
+
     let other = f.cluster.client(leader + 1)?;
     wait_until("another member leads", CATCH_UP_TIMEOUT, async || {
         tokio::time::timeout(Duration::from_secs(1), other.put("k", "new"))
@@ -264,11 +279,13 @@ async fn paused_leader_serves_no_stale_read(f: &mut Fixture<'_>) -> Result<()> {
             .ok()
     })
     .await?;
+
     let client = f.cluster.client(leader)?;
     let mut read = tokio::spawn(async move { client.get("k").await });
     // The leader must find the request when it continues, before it learns of the new leader.
     let early = tokio::time::timeout(REQUEST_SENT_AFTER, &mut read).await;
     ensure!(early.is_err(), "the paused leader has answered: {early:?}");
+
     f.cluster.members[leader].resume()?;
     if let Ok(found) = read.await? {
         ensure!(
@@ -276,12 +293,14 @@ async fn paused_leader_serves_no_stale_read(f: &mut Fixture<'_>) -> Result<()> {
             "a stale read: {found:?}"
         );
     }
+
     f.cluster.members[leader].ready().await?;
     check_equal_hashes(f.cluster).await
 }
 
 async fn watch_survives_a_leader_failure(f: &mut Fixture<'_>) -> Result<()> {
     use catena_api::etcd::etcdserverpb::WatchCreateRequest;
+
     let leader = f.cluster.leader().await?;
     let index = (leader + 1) % 3;
     let client = f.cluster.client(index)?;
@@ -292,6 +311,7 @@ async fn watch_survives_a_leader_failure(f: &mut Fixture<'_>) -> Result<()> {
             ..Default::default()
         })
         .await?;
+
     let first = client
         .put("k", "1")
         .await?
@@ -299,6 +319,7 @@ async fn watch_survives_a_leader_failure(f: &mut Fixture<'_>) -> Result<()> {
         .unwrap_or_default()
         .revision;
     f.cluster.members[leader].kill()?;
+
     let second = wait_until("writes succeed again", CATCH_UP_TIMEOUT, async || {
         tokio::time::timeout(Duration::from_secs(1), client.put("k", "2"))
             .await
@@ -307,6 +328,7 @@ async fn watch_survives_a_leader_failure(f: &mut Fixture<'_>) -> Result<()> {
     })
     .await?;
     let second = second.header.unwrap_or_default().revision;
+
     // A write whose response was lost may have been applied too, so there can be further events.
     let mut events = watch.events(2).await?;
     while !events.contains(&format!("PUT k=2@{second}")) {

@@ -131,11 +131,13 @@ async fn check_old_token(client: &Client) -> Result<()> {
             .message()
             .await
     };
+
     let first = watch()
         .await
         .err()
         .context("the first stream has no error")?;
     ensure!(first.code() == Code::Unavailable, "{first}");
+
     let reason = watch().await?.context("no response")?.cancel_reason;
     ensure!(
         reason.ends_with(errors::INVALID_AUTH_TOKEN.text),
@@ -274,15 +276,18 @@ impl Store {
         let flags = ["--bcrypt-cost=4", "--quota-backend-bytes=8000000000"];
         let mut setup = Setup::new(Target::Etcd(release), 3).flags(&flags);
         setup.security = Some(security.clone());
+
         let (mut cluster, tls) = (Cluster::prepare(setup)?, security.client_flags()?);
         // etcdctl waits for the members.
         cluster.members.iter_mut().try_for_each(Member::start)?;
+
         let mut etcdctl = Etcdctl::Etcd(Release::V37).tool(&cluster.endpoints())?;
         for flag in tls.iter().map(String::as_str) {
             etcdctl = etcdctl.leading_arg(flag);
         }
         etcdctl = etcdctl.leading_arg("--command-timeout=90s");
         etcdctl = etcdctl.leading_arg("--dial-timeout=90s");
+
         for command in [
             "user add root:secret",
             "role add root",
@@ -300,6 +305,7 @@ impl Store {
         ] {
             etcdctl.run(&command.split(' ').collect::<Vec<_>>())?.ok()?;
         }
+
         Ok(Self {
             etcdctl: etcdctl.clone().leading_arg("--user=root:secret"),
             by_certificate: etcdctl,
@@ -331,6 +337,7 @@ impl Store {
     /// Writes random values of 1,000 bytes, a hundred in each transaction.
     async fn fill(&self, megabytes: usize) -> Result<()> {
         use request::Operation;
+
         let root = self.client("root")?;
         for batch in 0..megabytes * 10 {
             let value = || {
@@ -338,6 +345,7 @@ impl Store {
                 rand::fill(&mut bytes[..]);
                 bytes
             };
+
             let put = |n| request::put(format!("data/{batch:06}/{n:02}"), value()).op();
             let txn = catena_client::pb::TxnRequest {
                 success: (0..100).map(put).collect(),
@@ -382,12 +390,14 @@ impl Store {
             let found = revisions.get(key);
             ensure!(found == Some(revision), "{key} has revision {found:?}");
         }
+
         let events = watch
             .wait_for_output(keys.last().context("no key")?)
             .await?;
         let events = events.lines().filter(|line| line.starts_with("app/key/"));
         let events = Vec::from_iter(events.take(keys.len()));
         ensure!(events == keys, "the watch has other events: {events:?}");
+
         let refused = app.put(request::put("other", "value")).await;
         ensure!(refused.is_err_and(|error| error.is(errors::PERMISSION_DENIED)));
         Ok(written.last().context("no write")?.revision)
@@ -424,6 +434,7 @@ impl Writer {
                 sleep(Duration::from_millis(20)).await;
             }
         });
+
         let seen = 0.into();
         Self {
             written,

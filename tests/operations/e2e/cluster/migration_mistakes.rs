@@ -246,15 +246,18 @@ async fn bumped_revision_moves_there_and_back(
         machine.restore_with_bump().await?;
         check()?;
     }
+
     let client = machine.client()?;
     client.delete("old").await?;
     check()?;
     for key in ["old", "changed", "deleted"] {
         client.put(key, "value").await?;
     }
+
     client.delete("deleted").await?;
     client.compact(client.revision().await?).await?;
     client.put("changed", "again").await?;
+
     let revision = client.revision().await?;
     migration.run(&mut machine.cluster).await?;
     machine.way_back()?.run(&mut machine.cluster).await?;
@@ -342,6 +345,7 @@ impl Machine {
             .ok()?;
         self.member().kill()?;
         self.member().wipe()?;
+
         let etcdutl = Release::V37.programs()?.etcdutl.context("no etcdutl")?;
         let args = [
             "snapshot",

@@ -90,6 +90,7 @@ impl SavedSnapshot {
             client.put(format!("k{n}"), "v").await?;
         }
         client.delete("k7").await?;
+
         let revision = client.revision().await?;
         let hash = cluster.hashes().await?[0].hash;
         let file = tempfile::NamedTempFile::new()?;
@@ -98,6 +99,7 @@ impl SavedSnapshot {
             revision,
             hash,
         };
+
         let (path, endpoint) = (snapshot.path()?, cluster.members[0].address());
         let printed = ctl
             .run(&["snapshot", "save", path, "--endpoints", &endpoint])?
@@ -126,6 +128,7 @@ impl SavedSnapshot {
                 "{status}"
             );
         }
+
         let mut cluster = Cluster::prepare(Setup::new(target, 3))?;
         let map = cluster.initial_cluster();
         for member in &cluster.members {

@@ -20,6 +20,7 @@ async fn data_of_earlier_releases_opens_whole(f: &mut Fixture<'_>) -> Result<()>
         let exists = archives.iter().any(|archive| archive.file_name() == *name);
         ensure!(exists, "{name} is missing");
     }
+
     for archive in archives {
         let unpacked = tempfile::tempdir()?;
         let args = [

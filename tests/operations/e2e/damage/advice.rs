@@ -77,6 +77,7 @@ pub(crate) async fn run_advice(
 ) -> Result<()> {
     let commands = report.commands();
     ensure!(!commands.is_empty(), "no command in {report:?}");
+
     for command in commands {
         let words: Vec<&str> = command.split(' ').collect();
         match words[..] {
@@ -98,10 +99,12 @@ async fn run(f: &Fixture<'_>, program: &str, args: &[&str], snapshot: Option<&st
         "catena" => Tool::new(Target::Catena.program()?),
         other => Tool::new(which(other)?.into()),
     };
+
     let mut args = args.to_vec();
     for arg in args.iter_mut().filter(|arg| **arg == SNAPSHOT_PLACEHOLDER) {
         *arg = snapshot.context("a command needs a snapshot file, but the test has none")?;
     }
+
     let mut last = String::new();
     let done = wait_until("the command succeeds", COMMAND_TIMEOUT, async || match tool
         .run(&args)

@@ -63,6 +63,7 @@ pub(super) async fn corrupt_first_member(f: &mut Fixture<'_>, flags: &[&str]) ->
         put_with_retry(&client, &format!("k{n}"), "v").await?;
     }
     put_with_retry(&client, "k0", VALUE).await?;
+
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("snapshot.db");
     let path = file.to_str().context("the path is not UTF-8")?;
@@ -73,6 +74,7 @@ pub(super) async fn corrupt_first_member(f: &mut Fixture<'_>, flags: &[&str]) ->
         "--endpoints",
         &f.cluster.members[0].endpoint(),
     ])?;
+
     let cluster = f.cluster.initial_cluster();
     for (index, member) in f.cluster.members.iter_mut().enumerate().rev() {
         member.wipe()?;
@@ -80,6 +82,7 @@ pub(super) async fn corrupt_first_member(f: &mut Fixture<'_>, flags: &[&str]) ->
         let mut args = vec!["restore", path, "--skip-hash-check", "--name", &member.name];
         args.extend(["--data-dir", &data_dir, "--initial-cluster", &cluster]);
         args.extend(["--initial-advertise-peer-urls", &url]);
+
         if index == 0 {
             let mut bytes = fs::read(&file)?;
             let at = bytes
@@ -91,12 +94,14 @@ pub(super) async fn corrupt_first_member(f: &mut Fixture<'_>, flags: &[&str]) ->
         }
         Tool::new(Target::Catena.program()?).run(&args)?.ok()?;
     }
+
     flags
         .iter()
         .for_each(|flag| f.cluster.members[0].add_flag(flag));
     for member in &mut f.cluster.members[1..] {
         member.start()?;
     }
+
     for member in &mut f.cluster.members[1..] {
         member.ready().await?;
     }
@@ -137,6 +142,7 @@ async fn wait_for_alarm(f: &Fixture<'_>) -> Result<Report> {
         refused.filter(|status| status.message() == "etcdserver: corrupt cluster")
     })
     .await?;
+
     wait_until("the advice", TIMEOUT, async || {
         let report = Report::parse(&f.cluster.members[0].log()).ok();
         report.filter(|report| report.next.contains("--endpoints http"))
@@ -150,15 +156,19 @@ async fn check_rebuild(f: &mut Fixture<'_>, report: &Report) -> Result<()> {
     run_advice(f, 0, report, None).await?;
     // A second run finds nothing to do.
     run_advice(f, 0, report, None).await?;
+
     let member = &mut f.cluster.members[0];
     if member.is_running() {
         member.wait_exit().await?;
     }
+
     let dir = member.data_dir();
     ensure!(dir.join("member.damaged/snap/db.redb").exists());
     ensure!(!dir.join("member.damaged2").exists());
+
     // A member with an alarm is not healthy, so this also shows that the alarm is cleared.
     check_recovered(f).await?;
+
     let client = f.cluster.client(0)?;
     let read = wait_until("a read", TIMEOUT, async || client.get("k0").await.ok()).await?;
     ensure!(read.kvs[0].value() == VALUE.as_bytes(), "{read:?}");
@@ -198,9 +208,11 @@ async fn corrupt_member_does_not_start_and_is_rebuilt_as_advised(
     corrupt_first_member(f, &[]).await?;
     // The member learns the client URLs of the others, which its advice contains.
     f.cluster.start_all().await?;
+
     let member = &mut f.cluster.members[0];
     member.stop()?;
     member.add_flag(INITIAL);
+
     // On a busy machine, the others may answer too late, and the check passes.
     let error = wait_until("the start fails", TIMEOUT, async || {
         member.start().ok()?;
@@ -211,10 +223,12 @@ async fn corrupt_member_does_not_start_and_is_rebuilt_as_advised(
         error.contains("catena rebuild").then_some(error)
     })
     .await?;
+
     ensure!(
         error.contains("found data inconsistency with peers"),
         "{error}"
     );
+
     let next = error.clone();
     check_rebuild(f, &Report { error, next }).await
 }
@@ -237,6 +251,7 @@ async fn compactions_and_snapshots_raise_no_alarm(f: &mut Fixture<'_>) -> Result
         .map(|member| member.endpoint())
         .collect();
     let load = Load::start(&endpoints[1..], 2);
+
     let client = f.cluster.client(1)?;
     for round in 0..9 {
         let wanted = load.acknowledged() + 40;
@@ -244,6 +259,7 @@ async fn compactions_and_snapshots_raise_no_alarm(f: &mut Fixture<'_>) -> Result
             (load.acknowledged() >= wanted).then_some(())
         })
         .await?;
+
         // Tombstones have rules of their own in the hash. A failed deletion does not matter.
         let _deleted = client
             .delete_with(framework::message::delete("load/00", "load/01"))
@@ -256,6 +272,7 @@ async fn compactions_and_snapshots_raise_no_alarm(f: &mut Fixture<'_>) -> Result
         }
     }
     load.stop().await?;
+
     let logs = || -> String {
         f.cluster
             .members
@@ -268,6 +285,7 @@ async fn compactions_and_snapshots_raise_no_alarm(f: &mut Fixture<'_>) -> Result
             |line: &&str| line.contains("finished peer") && line.contains(r#""members":3"#);
         logs().lines().filter(is_complete).count()
     };
+
     let before = complete_checks();
     wait_until("a check of all members", TIMEOUT, async || {
         (complete_checks() > before).then_some(())

@@ -104,9 +104,11 @@ async fn directory_of_an_etcd_is_imported_as_advised(f: &mut Fixture<'_>) -> Res
     }
     etcd.members[0].stop()?;
     f.cluster.members[0].stop()?;
+
     let dir = f.cluster.members[0].data_dir();
     fs::remove_dir_all(&dir)?;
     copy_dir(&etcd.members[0].data_dir(), &dir)?;
+
     let database = dir.join("member/snap/db");
     let before = fs::read(&database)?;
     let report = start_refused(f, 0, &["member/snap/db", "an etcd"]).await?;
@@ -121,6 +123,7 @@ async fn directory_in_use_is_refused(f: &mut Fixture<'_>) -> Result<()> {
     for n in 0..KEYS {
         client.put(format!("k{n}"), "v").await?;
     }
+
     let (member, other) = (&mut f.cluster.members[0], &mut second.members[0]);
     let dir = format!("--data-dir={}", member.data_dir().display());
     other.add_flag(&dir);
@@ -129,11 +132,13 @@ async fn directory_in_use_is_refused(f: &mut Fixture<'_>) -> Result<()> {
         other.exited()
     })
     .await?;
+
     let report = Report::parse(&other.log())?;
     report.check_error(&["member/wal/lock", "another process uses"])?;
     let pid = member.pid().context("the first one runs")?;
     ensure!(report.next.contains(&format!("`kill {pid}`")), "{report:?}");
     run_advice(f, 0, &report, None).await?;
+
     let member = &mut f.cluster.members[0];
     wait_until("the first process ends", EXIT_TIMEOUT, async || {
         member.exited()

@@ -110,6 +110,7 @@ async fn torn_tail_is_truncated_and_logged(f: &mut Fixture<'_>) -> Result<()> {
         b"half of a record, as a power cut leaves it",
     )?;
     check_recovered(f).await?;
+
     let log = f.cluster.members[index].log();
     let line = log
         .lines()
@@ -224,6 +225,7 @@ async fn full_disk_stops_the_member_without_loss(f: &mut Fixture<'_>) -> Result<
         return Ok(());
     };
     cluster.start_all().await?;
+
     let client = cluster.client(0)?;
     let filler = disk.fill(2 << 20)?;
     let mut acknowledged = 0;
@@ -236,6 +238,7 @@ async fn full_disk_stops_the_member_without_loss(f: &mut Fixture<'_>) -> Result<
         acknowledged += 1;
         ensure!(acknowledged < 10_000, "the disk did not become full");
     }
+
     let member = &mut cluster.members[0];
     wait_until("the member ends", EXIT_TIMEOUT, async || member.exited()).await?;
     let report = Report::parse(&member.log())?;
@@ -243,6 +246,7 @@ async fn full_disk_stops_the_member_without_loss(f: &mut Fixture<'_>) -> Result<
     run_advice(f, 0, &report, None).await?;
     fs::remove_file(filler)?;
     cluster.start_all().await?;
+
     let found = cluster.client(0)?.get_prefix("k").await?.count;
     // The write that got no answer may have been applied.
     ensure!(

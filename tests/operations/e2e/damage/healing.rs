@@ -124,11 +124,13 @@ async fn damaged_member_heals_three_times_a_day(f: &mut Fixture<'_>) -> Result<(
         fs::read(dir.join("member.damaged/snap/db.redb"))? == [7; 8192]
             && log_disk.join("damaged/owner").exists()
     );
+
     for lost in [&log_disk, &dir.join("member")] {
         f.cluster.members[index].kill()?;
         fs::remove_dir_all(lost)?;
         heal(f, index).await?;
     }
+
     f.cluster.members[index].kill()?;
     fs::remove_file(dir.join("member/identity"))?;
     start_fails(&mut f.cluster.members[index], "has healed 3 times").await?;
@@ -146,6 +148,7 @@ async fn corrupt_member_heals(f: &mut Fixture<'_>) -> Result<()> {
 async fn member_in_the_minority_heals_without_an_alarm(f: &mut Fixture<'_>) -> Result<()> {
     corrupt_first_member(f, &[]).await?;
     heal(f, 0).await?;
+
     let members = &f.cluster.members;
     ensure!(
         members[0]
@@ -291,6 +294,7 @@ async fn certificate_replaces_only_its_own_member(_: &mut Fixture<'_>) -> Result
             &dir,
         ])?
         .ok()?;
+
     let (url, client) = (
         format!("https://127.0.0.1:{}", free_port()),
         format!("http://127.0.0.1:{}", free_port()),
@@ -301,12 +305,14 @@ async fn certificate_replaces_only_its_own_member(_: &mut Fixture<'_>) -> Result
          --peer-cert-file={dir}/machines/127.0.0.1/member.pem --peer-key-file={dir}/machines/127.0.0.1/member.key \
          --peer-skip-client-san-verification"
     );
+
     let _member = catena.spawn(&Vec::from_iter(flags.split_whitespace()))?;
     let request = PlaceRequest {
         peer_urls: vec![url.clone()],
         new_id: 1,
         old_ids: None,
     };
+
     for (host, expected) in [
         ("127.0.0.1", PlaceError::StillRunning),
         ("127.0.0.2", PlaceError::ForeignCertificate),

@@ -67,14 +67,17 @@ async fn single_member_with_a_log_directory_is_restored_as_advised(
     f.cluster.members[0].wipe()?;
     f.cluster.members[0].add_flag(&format!("--wal-dir={}", wal_dir.display()));
     f.cluster.start_all().await?;
+
     let client = f.cluster.client(0)?;
     for n in 0..KEYS {
         put_with_retry(&client, &format!("k{n}"), "v").await?;
     }
+
     let backup = data_dir.with_file_name("backup.db").display().to_string();
     f.ok(&["snapshot", "save", &backup])?;
     f.cluster.members[0].kill()?;
     fs::write(data_dir.join("member/identity"), [1, 1])?;
+
     let report = start_refused(f, 0, &["member/identity", "damaged"]).await?;
     run_advice(f, 0, &report, Some(&backup)).await?;
     ensure!(wal_dir.join("log.damaged/owner").exists());

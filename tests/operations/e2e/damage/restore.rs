@@ -69,6 +69,7 @@ async fn new_cluster_is_forced_after_a_restore_without_the_marker(
     let (name, url) = (member.name.clone(), member.peer_url());
     let lost = f.cluster.prepare_joining("lost")?.peer_url();
     f.cluster.members.truncate(1);
+
     let cluster = format!("--initial-cluster={name}={url},lost={lost}");
     let flags = [
         "--name",
@@ -95,10 +96,12 @@ async fn token_newer_than_the_snapshot_is_refused(f: &mut Fixture<'_>) -> Result
         let line = format!("--dial-timeout=90s --command-timeout=90s {line}");
         f.ok(&line.split(' ').collect::<Vec<_>>())?;
     }
+
     let login = pb::AuthenticateRequest {
         name: "root".to_owned(),
         password: "secret".to_owned(),
     };
+
     let mut auth = f.cluster.client(0)?.auth();
     let token = auth.authenticate(login).await?.into_inner().token;
     let list_roles = async |f: &Fixture<'_>| {
@@ -109,6 +112,7 @@ async fn token_newer_than_the_snapshot_is_refused(f: &mut Fixture<'_>) -> Result
     list_roles(f).await??;
     restore(f, &file, &[])?;
     f.cluster.start_all().await?;
+
     let refusal = list_roles(f).await?.err().context("the token is valid")?;
     ensure!(
         refusal.message().contains("invalid auth token"),

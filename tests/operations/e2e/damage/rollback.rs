@@ -103,6 +103,7 @@ async fn status_reports_two_clusters(f: &Fixture<'_>) -> Result<()> {
         f.cluster.endpoints(),
         other.endpoints()
     );
+
     let catena = Tool::new(Target::Catena.program()?);
     eventually("the report", TIMEOUT, async || {
         let printed = catena.run(&["status", &endpoints])?.stdout;

@@ -38,6 +38,7 @@ impl Tmpfs {
     pub(crate) fn fill(&self, left: u64) -> Result<PathBuf> {
         let path = self.at.join("ballast");
         File::create(&path)?;
+
         let free = Command::new("stat")
             .args(["-f", "-c", "%a %S"])
             .arg(&self.at)
@@ -46,6 +47,7 @@ impl Tmpfs {
         let (blocks, size) = text.trim().split_once(' ').context("two numbers")?;
         let free: u64 = blocks.parse::<u64>()? * size.parse::<u64>()?;
         ensure!(free > left, "only {free} bytes are free");
+
         let done = Command::new("fallocate")
             .args(["-l", &(free - left).to_string()])
             .arg(&path)

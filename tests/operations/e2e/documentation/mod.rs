@@ -79,6 +79,7 @@ fn run_page(path: &Path) -> Result<()> {
         !steps.is_empty(),
         "no command found: begin commands with `$ `, or mark their block with `sh`"
     );
+
     Runtime::new()?.block_on(with_time_limit(TIME_LIMIT, async {
         let mut session = Session::new(&[&catena, &etcd])?;
         if !steps[0].starts_cluster() {

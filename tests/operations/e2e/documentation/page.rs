@@ -68,6 +68,7 @@ impl Step {
             .split_whitespace()
             .skip_while(|word| word.contains('='));
         let program = words.next().unwrap_or_default();
+
         let subcommand = words.next().unwrap_or_default();
         let has_placeholder = line.contains('…')
             || line.split('<').skip(1).any(|rest| {
@@ -99,10 +100,12 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
                 steps.extend(steps_of_block(language, &block));
             }
         }
+
         if !text.is_empty() {
             above = text;
         }
     }
+
     steps.retain(|step| step.can_run() || step.command == KILL_LEADER);
     steps
 }
@@ -111,6 +114,7 @@ fn steps_of_block(language: &str, lines: &[&str]) -> Vec<Step> {
     let has_prompts = lines.iter().any(|line| line.starts_with("$ "));
     let is_script = SHELLS.contains(&language);
     let mut steps: Vec<Step> = Vec::new();
+
     // The line that ends the here document of the last command.
     let mut here_document_end = None;
     for line in lines.join("\n").replace("\\\n", " ").lines() {
@@ -121,6 +125,7 @@ fn steps_of_block(language: &str, lines: &[&str]) -> Vec<Step> {
             }
             continue;
         }
+
         let command = match has_prompts {
             true => line.strip_prefix("$ "),
             false => Some(line).filter(|line| is_script && !line.is_empty()),
@@ -151,6 +156,7 @@ fn is_local(command: &str) -> bool {
         let end = rest.find([':', '/', ' ', ',', '"', '\'']);
         is_local_host(&rest[..end.unwrap_or(rest.len())])
     });
+
     let is_part_of_name = |c: char| c.is_alphanumeric() || ['.', '-', ':'].contains(&c);
     let names_are_local =
         command
@@ -176,6 +182,7 @@ pub(super) fn matches(printed: &str, expected: &str) -> bool {
     let Some(mut rest) = printed.strip_prefix(first) else {
         return false;
     };
+
     for part in middle {
         let Some((_, after)) = rest.split_once(part) else {
             return false;

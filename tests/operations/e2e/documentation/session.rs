@@ -53,6 +53,7 @@ impl Session {
                 .chain(env::split_paths(&path)),
         )?;
         let path = path.to_str().context("the path is UTF-8")?;
+
         let endpoint = format!("http://127.0.0.1:{}", ports[0]);
         Ok(Self {
             directory: tempfile::tempdir()?,
@@ -82,6 +83,7 @@ impl Session {
         if step.command == KILL_LEADER {
             return self.kill_leader().await;
         }
+
         let line = self.line(&self.with_own_ports(&step.command));
         let run = || self.shell.run(&["-c", &line])?.ok();
         let is_expected = |printed: &str| expected.is_empty() || matches(printed, &expected);
@@ -97,6 +99,7 @@ impl Session {
             })
             .await;
         }
+
         let printed = last?;
         ensure!(
             is_expected(&printed),
@@ -115,6 +118,7 @@ impl Session {
         let cluster = self.cluster.insert(self.shell.spawn(&["-c", &line])?);
         let printed = cluster.wait_for_output(CLUSTER_READY).await?;
         self.members = member_ports(&printed);
+
         let collector = printed.lines().find(|line| line.contains("OTLP"));
         self.collector_port = collector.and_then(port);
         if !command.contains("--members-only") {
@@ -123,6 +127,7 @@ impl Session {
                 ready.with_context(|| cluster.output())?;
             }
         }
+
         if !expected.is_empty() {
             let printed = wait_until("the output is as expected", STEP_TIMEOUT, async || {
                 matches(&cluster.output(), expected).then_some(())
@@ -159,6 +164,7 @@ impl Session {
                 .iter()
                 .position(|[client, _]| *client == leader)
         });
+
         let (name, printed) = (format!("infra{}", index.await? + 1), cluster.output());
         let ready = printed.rsplit_once(&format!("{name} is ready (pid "));
         let (pid, _) = ready
@@ -215,6 +221,7 @@ impl Session {
             SERVICE_PORT => return Some(self.service_port),
             _ => {}
         }
+
         let [_, gateway, user] = self.ports;
         for (client, own) in MEMBER_PORTS.iter().zip(&self.members) {
             if let Some(offset) = port.checked_sub(*client).filter(|offset| *offset < 2) {

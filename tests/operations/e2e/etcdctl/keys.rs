@@ -36,6 +36,7 @@ async fn get_prints_in_every_format(f: &Fixture<'_>) -> Result<()> {
     let revision = f.revision().await?;
     ensure!(f.ok(&["get", "k"])? == "k\nv\n");
     ensure!(f.ok(&["get", "k", "--hex"])? == "\\x6b\n\\x76\n");
+
     let json = f.json(&["get", "k"])?;
     ensure!(
         json["header"]["revision"] == revision && json["count"] == 1,
@@ -45,6 +46,7 @@ async fn get_prints_in_every_format(f: &Fixture<'_>) -> Result<()> {
         json["kvs"][0]["key"] == "aw==" && json["kvs"][0]["value"] == "dg==",
         "{json}"
     );
+
     let fields = f.ok(&["get", "k", "-w", "fields"])?;
     for line in [
         "\"Key\" : \"k\"",
@@ -54,6 +56,7 @@ async fn get_prints_in_every_format(f: &Fixture<'_>) -> Result<()> {
     ] {
         ensure!(fields.contains(line), "{line} is not in {fields}");
     }
+
     ensure!(
         fields.contains(&format!("\"Revision\" : {revision}")),
         "{fields}"
@@ -66,8 +69,10 @@ async fn get_with_every_flag(f: &Fixture<'_>) -> Result<()> {
     for (key, value) in [("a", "3"), ("aa", "2"), ("b", "1"), ("c", "0")] {
         f.ok(&["put", key, value])?;
     }
+
     let first = f.revision().await? - 3;
     f.ok(&["put", "a", "4"])?;
+
     let at = first.to_string();
     let keys = |args: &[&str]| {
         f.ok(&[&["get"], args, &["--keys-only"]].concat())
@@ -106,6 +111,7 @@ async fn get_with_every_flag(f: &Fixture<'_>) -> Result<()> {
         let found = keys(&args)?;
         ensure!(found == expected, "get {args:?}: {found}");
     }
+
     ensure!(
         f.ok(&[
             "get",
@@ -117,10 +123,12 @@ async fn get_with_every_flag(f: &Fixture<'_>) -> Result<()> {
         ])? == "0\n1\n2\n4\n"
     );
     ensure!(f.ok(&["get", "a", "--rev", &at, "--print-value-only"])? == "3\n");
+
     if f.release != Release::V34 {
         let counted = f.ok(&["get", "", "--prefix", "--count-only", "-w", "fields"])?;
         ensure!(counted.contains("\"Count\" : 4"), "{counted}");
     }
+
     if f.release == Release::V37 {
         let since = format!("--min-mod-rev={}", first + 3);
         ensure!(
@@ -128,6 +136,7 @@ async fn get_with_every_flag(f: &Fixture<'_>) -> Result<()> {
                 .split_whitespace()
                 .eq(["a", "c"])
         );
+
         let until = format!("--max-create-rev={first}");
         ensure!(
             f.ok(&["get", "", "--prefix", "--keys-only", &until])?
@@ -146,6 +155,7 @@ async fn del_with_every_flag(f: &Fixture<'_>) -> Result<()> {
     ensure!(f.ok(&["del", "nothing"])? == "0\n");
     ensure!(f.ok(&["del", "b", "--prev-kv"])? == "1\nb\nv\n");
     ensure!(f.ok(&["del", "a", "--prefix"])? == "2\n");
+
     let range: &[&str] = if f.release == Release::V37 {
         &["del", "c", "d", "--range"]
     } else {
@@ -207,6 +217,7 @@ async fn compaction_removes_old_revisions(f: &Fixture<'_>) -> Result<()> {
     for value in ["1", "2", "3"] {
         f.ok(&["put", "k", value])?;
     }
+
     let revision = f.revision().await?;
     let (now, before) = (revision.to_string(), (revision - 1).to_string());
     let printed = f.ok(&["compaction", &before, "--physical"])?;
@@ -216,6 +227,7 @@ async fn compaction_removes_old_revisions(f: &Fixture<'_>) -> Result<()> {
     );
     ensure!(f.ok(&["get", "k", "--rev", &before, "--print-value-only"])? == "2\n");
     f.ok(&["compaction", &now])?;
+
     for args in [
         ["get", "k", "--rev", &before].as_slice(),
         &["compaction", &before],

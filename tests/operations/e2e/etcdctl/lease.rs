@@ -27,17 +27,20 @@ fn grant(f: &Fixture<'_>, ttl: &str) -> Result<String> {
 async fn lease_is_granted_renewed_and_revoked(f: &Fixture<'_>) -> Result<()> {
     let id = grant(f, "100")?;
     f.ok(&["put", "k", "v", "--lease", &id])?;
+
     let printed = f.ok(&["lease", "timetolive", &id, "--keys"])?;
     ensure!(
         printed.starts_with(&format!("lease {id} granted with TTL(100s), remaining(")),
         "{printed}"
     );
     ensure!(printed.contains("attached keys([k])"), "{printed}");
+
     let printed = f.ok(&["lease", "keep-alive", "--once", &id])?;
     ensure!(
         printed == format!("lease {id} keepalived with TTL(100)\n"),
         "{printed}"
     );
+
     let printed = f.ok(&["lease", "list"])?;
     ensure!(printed == format!("found 1 leases\n{id}\n"), "{printed}");
     ensure!(f.ok(&["lease", "revoke", &id])? == format!("lease {id} revoked\n"));

@@ -46,17 +46,21 @@ async fn check_perf_has_no_errors(f: &Fixture<'_>) -> Result<()> {
 async fn endpoint_status_in_every_format(f: &Fixture<'_>) -> Result<()> {
     let simple = f.ok(&["endpoint", "status"])?;
     ensure!(simple.lines().count() == 3, "{simple}");
+
     for member in &f.cluster.members {
         ensure!(simple.contains(&member.endpoint()));
     }
+
     // The columns differ between releases. The column for leadership exists in all of them.
     let leaders = simple
         .lines()
         .filter(|line| line.contains(", true, "))
         .count();
     ensure!(leaders == 1, "{simple}");
+
     let json = f.json(&["endpoint", "status"])?;
     ensure!(json.as_array().is_some_and(|all| all.len() == 3));
+
     for member in json.as_array().into_iter().flatten() {
         let status = &member["Status"];
         ensure!(
@@ -71,6 +75,7 @@ async fn endpoint_status_in_every_format(f: &Fixture<'_>) -> Result<()> {
             "{json}"
         );
     }
+
     ensure!(
         f.ok(&["endpoint", "status", "-w", "table"])?
             .contains("IS LEADER")
@@ -79,6 +84,7 @@ async fn endpoint_status_in_every_format(f: &Fixture<'_>) -> Result<()> {
         f.ok(&["endpoint", "status", "-w", "fields"])?
             .contains("\"RaftTerm\" : ")
     );
+
     let one = f.cluster.members[1].endpoint();
     let cluster = f.ok(&["endpoint", "status", "--cluster", "--endpoints", &one])?;
     ensure!(cluster.lines().count() == 3, "{cluster}");
@@ -89,6 +95,7 @@ async fn endpoint_health_in_every_format(f: &Fixture<'_>) -> Result<()> {
     // Older releases print to standard error.
     let simple = f.ctl.run(&["endpoint", "health"])?;
     ensure!(simple.code == 0, "{simple:?}");
+
     let lines = simple.stdout + &simple.stderr;
     ensure!(
         lines
@@ -97,6 +104,7 @@ async fn endpoint_health_in_every_format(f: &Fixture<'_>) -> Result<()> {
             == 3,
         "{lines}"
     );
+
     let json = f.json(&["endpoint", "health"])?;
     let healthy = json
         .as_array()
@@ -118,6 +126,7 @@ async fn endpoint_health_in_every_format(f: &Fixture<'_>) -> Result<()> {
 async fn endpoint_hashkv_in_every_format(f: &Fixture<'_>) -> Result<()> {
     f.ok(&["put", "k", "v"])?;
     f.cluster.hashes().await?;
+
     let simple = f.ok(&["endpoint", "hashkv"])?;
     let mut hashes: Vec<_> = simple
         .lines()
@@ -126,6 +135,7 @@ async fn endpoint_hashkv_in_every_format(f: &Fixture<'_>) -> Result<()> {
     ensure!(hashes.len() == 3, "{simple}");
     hashes.dedup();
     ensure!(hashes.len() == 1, "{simple}");
+
     let json = f.json(&["endpoint", "hashkv"])?;
     for member in json.as_array().into_iter().flatten() {
         ensure!(
@@ -133,6 +143,7 @@ async fn endpoint_hashkv_in_every_format(f: &Fixture<'_>) -> Result<()> {
             "{json}"
         );
     }
+
     ensure!(
         f.ok(&["endpoint", "hashkv", "-w", "table"])?
             .contains("HASH")
@@ -155,6 +166,7 @@ async fn member_list_in_every_format(f: &Fixture<'_>) -> Result<()> {
         );
         ensure!(simple.contains(&line), "{simple}");
     }
+
     let json = f.json(&["member", "list"])?;
     ensure!(
         json["members"].as_array().is_some_and(|all| all.len() == 3),
@@ -187,7 +199,9 @@ async fn defrag_defragments_all_members(f: &Fixture<'_>) -> Result<()> {
 
 async fn alarms_are_listed_and_disarmed(f: &Fixture<'_>) -> Result<()> {
     use catena_api::etcd::etcdserverpb::AlarmRequest;
+
     ensure!(f.ok(&["alarm", "list"])?.is_empty());
+
     let client = f.cluster.client(0)?;
     let member_id = client.status().await?.leader;
     client
@@ -198,12 +212,14 @@ async fn alarms_are_listed_and_disarmed(f: &Fixture<'_>) -> Result<()> {
             alarm: 1,
         })
         .await?;
+
     let line = format!("memberID:{member_id} alarm:NOSPACE");
     ensure!(f.ok(&["alarm", "list"])?.contains(&line));
     ensure!(
         f.fails(&["put", "k", "v"])?
             .contains("etcdserver: mvcc: database space exceeded")
     );
+
     if f.release != Release::V34 {
         ensure!(f.ctl.run(&["endpoint", "health"])?.code == 1);
     }
@@ -222,6 +238,7 @@ async fn move_leader_transfers_leadership(f: &Fixture<'_>) -> Result<()> {
         .header
         .unwrap_or_default()
         .member_id;
+
     let printed = f.ok(&["move-leader", &format!("{target:x}")])?;
     ensure!(
         printed.starts_with("Leadership transferred from "),

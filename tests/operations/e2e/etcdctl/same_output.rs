@@ -150,10 +150,12 @@ async fn output_equals_that_of_etcdctl(f: &Fixture<'_>) -> Result<()> {
     for cluster in [&*f.cluster, &other] {
         cluster.client(0)?.grant(600, LEASE).await?;
     }
+
     let runs = [
         Run::new(Etcdctl::Etcd(Release::V37), f.cluster).await?,
         Run::new(Etcdctl::Catena, &other).await?,
     ];
+
     // The programs do not wait for each other.
     let [expected, found] = thread::scope(|scope| {
         let running = runs.each_ref().map(|run| scope.spawn(|| run.all_lines()));

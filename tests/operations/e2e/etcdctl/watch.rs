@@ -101,6 +101,7 @@ async fn lock_is_exclusive(f: &Fixture<'_>) -> Result<()> {
     let first = f.ctl.spawn(&["lock", "l"])?;
     let key = first.wait_for_output("\n").await?;
     ensure!(key.starts_with("l/"), "{key}");
+
     let second = f.ctl.spawn(&["lock", "l"])?;
     let client = f.cluster.client(0)?;
     wait_until(
@@ -115,11 +116,13 @@ async fn lock_is_exclusive(f: &Fixture<'_>) -> Result<()> {
         },
     )
     .await?;
+
     ensure!(
         second.output().is_empty(),
         "locked twice: {}",
         second.output()
     );
+
     first.interrupt().await?;
     second.wait_for_output("l/").await?;
     second.interrupt().await?;
@@ -136,10 +139,12 @@ async fn lock_runs_a_command(f: &Fixture<'_>) -> Result<()> {
         "-c",
         "echo $ETCD_LOCK_KEY $ETCD_LOCK_REV",
     ])?;
+
     ensure!(
         printed.starts_with("l/") && printed.split_whitespace().count() == 2,
         "{printed}"
     );
+
     let failed = f.ctl.run(&["lock", "l", "--", "sh", "-c", "exit 7"])?;
     ensure!(failed.code == 7 || failed.code == 1, "{failed:?}");
     Ok(())
@@ -161,6 +166,7 @@ async fn elect_reports_each_new_leader(f: &Fixture<'_>) -> Result<()> {
 async fn make_mirror_copies_changes(f: &Fixture<'_>) -> Result<()> {
     let copy = Cluster::start(Setup::new(f.cluster.setup.target, 1)).await?;
     f.ok(&["put", "before", "1"])?;
+
     let mirror = f.ctl.spawn(&["make-mirror", &copy.members[0].address()])?;
     let client = copy.client(0)?;
     let copied = async |key: &'static str, count: i64| {
@@ -173,6 +179,7 @@ async fn make_mirror_copies_changes(f: &Fixture<'_>) -> Result<()> {
         });
         same.await.map_err(|error| error.context(mirror.output()))
     };
+
     copied("before", 1).await?;
     f.ok(&["put", "after", "2"])?;
     copied("after", 1).await?;

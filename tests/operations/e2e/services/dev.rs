@@ -26,6 +26,7 @@ async fn commands_printed_by_dev_work(f: &Fixture<'_>) -> Result<()> {
         "--grpc-port",
         &grpc,
     ];
+
     let running = catena()?.spawn(&ports)?;
     let printed = running.wait_for_output("/registry/v1/").await?;
     let (_, seconds) = printed
@@ -33,6 +34,7 @@ async fn commands_printed_by_dev_work(f: &Fixture<'_>) -> Result<()> {
         .context("no start-up time in the output")?;
     let _took: f64 = seconds.split(' ').next().unwrap_or_default().parse()?;
     wait_ready(&format!("127.0.0.1:{rest}")).await?;
+
     let etcdctl = f.release.programs()?.etcdctl;
     let etcdctl = etcdctl
         .parent()
@@ -46,6 +48,7 @@ async fn commands_printed_by_dev_work(f: &Fixture<'_>) -> Result<()> {
         let line = line.with_context(|| format!("no {begin} in {printed}"))?;
         shell.run(&["-c", line])
     };
+
     let answers = [
         (format!("curl http://127.0.0.1:{rest}/ping"), "pong"),
         ("curl -X POST".to_owned(), r#""name":"Alice""#),
@@ -55,10 +58,12 @@ async fn commands_printed_by_dev_work(f: &Fixture<'_>) -> Result<()> {
         ),
         ("etcdctl".to_owned(), r#""service":"user""#),
     ];
+
     for (begin, answer) in answers {
         let output = run_printed(&begin)?.ok()?;
         ensure!(output.contains(answer), "{begin}: {output}");
     }
+
     if let Some(directory) = grpcurl()? {
         let shell = shell_with(&[&directory])?;
         let line = printed
@@ -69,6 +74,7 @@ async fn commands_printed_by_dev_work(f: &Fixture<'_>) -> Result<()> {
             .ok()?;
         ensure!(output.contains(r#""name": "Alice""#), "{output}");
     }
+
     let (code, printed) = running.interrupt().await?;
     ensure!(code == 0, "{printed}");
     Ok(())

@@ -126,13 +126,16 @@ async fn slow_disk_is_reported(f: &Fixture<'_>) -> Result<()> {
         "-e",
         slow,
     ];
+
     let Some(finished) = run_doctor_under("strace", &args, &healthy_args(f, &dir))? else {
         return Ok(());
     };
+
     let output = finished.ok()?;
     let Some((line, remedy)) = find_check(&output, "disk") else {
         anyhow::bail!("no disk in {output}");
     };
+
     let millis = line.split_once("fsync p99 ").map(|(_, rest)| rest);
     let millis = millis.and_then(|rest| rest.split(' ').next()?.parse::<f64>().ok());
     ensure!(
@@ -149,6 +152,7 @@ async fn clock_offset_is_reported(f: &Fixture<'_>) -> Result<()> {
     else {
         return Ok(());
     };
+
     let output = finished.ok()?;
     let found = find_check(&output, "clock");
     let is_reported = found.is_some_and(|(line, remedy)| {
@@ -173,14 +177,17 @@ async fn lost_quorum_is_reported(f: &mut Fixture<'_>) -> Result<()> {
         output.contains("serves linearizable reads; 3 of 3 members answer"),
         "{output}"
     );
+
     for index in 0..2 {
         f.cluster.members[index].kill()?;
     }
+
     let output = catena()?.run(&healthy_args)?.err()?;
     ensure!(
         output.matches("start the member there").count() == 2,
         "{output}"
     );
+
     let found = find_check(&output, "quorum");
     let lost = found.is_some_and(|(line, remedy)| {
         line.starts_with("FAIL")
@@ -203,11 +210,13 @@ async fn running_services_are_no_failure(f: &Fixture<'_>) -> Result<()> {
     chat.wait_ready().await?;
     let mut args = healthy_args(f, &dir).to_vec();
     args.push(format!("--chat-listen={}", chat.address));
+
     let output = catena()?.run(&args)?.ok()?;
     ensure!(
         output.contains("is in use by a service that is ready"),
         "{output}"
     );
+
     // A user who names a service wants to start it.
     args.push("chat".to_owned());
     let output = catena()?.run(&args)?.err()?;
@@ -229,6 +238,7 @@ async fn store_near_its_quota_is_reported(f: &Fixture<'_>) -> Result<()> {
         found.starts_with("ok") && found.contains("of 16 MiB"),
         "{found}"
     );
+
     let value = "x".repeat(100_000);
     let filled = wait_until("the doctor warns", STEP_TIMEOUT, async || {
         let written = (0..4).try_for_each(|_| f.ok(&["put", "key", &value]).map(drop));
@@ -237,6 +247,7 @@ async fn store_near_its_quota_is_reported(f: &Fixture<'_>) -> Result<()> {
             found => Some(found),
         }
     });
+
     let found = filled.await??;
     ensure!(
         found.starts_with("warn") && found.contains("--auto-compaction-retention"),

@@ -106,20 +106,24 @@ async fn gray_rule_changes_timeouts_on_selected_instances(f: &Fixture<'_>) -> Re
     for service in [&user, &one, &two] {
         service.wait_ready().await?;
     }
+
     create_user(&one.address).await?;
     operator.put("gateway", "[gateway]\nrequest-timeout = '5s'\n")?;
     operator
         .wait_for_state("gateway", &one, "app.toml", "1 applied")
         .await?;
+
     let (id, _) = operator
         .wait_for_state("gateway", &two, "app.toml", "1 applied")
         .await?;
+
     let load = Load::start(&[&one]);
     let only = format!("--id={id}");
     for short in ["request-timeout = '1ms'", "call-timeout = '1us'"] {
         let file = operator.file("gray", &format!("[gateway]\n{short}\n"))?;
         let put = ["gray", "put", "gateway", "app.toml", "short", &file, &only];
         operator.run(&put)?.ok()?;
+
         let times_out = async || {
             let answer = http_get(&two.address, "/user/1").await.ok()?;
             (answer.status == 504).then_some(())
@@ -129,9 +133,11 @@ async fn gray_rule_changes_timeouts_on_selected_instances(f: &Fixture<'_>) -> Re
         operator
             .run(&["gray", "abort", "gateway", "app.toml", "short"])?
             .ok()?;
+
         let again = async || get_user(&two.address).await.ok();
         wait_until("requests succeed again", PROPAGATION_TIMEOUT, again).await?;
     }
+
     load.wait_for_progress().await?;
     load.stop().await?;
     operator.clean_up(f, vec![two, one, user]).await
@@ -261,11 +267,13 @@ async fn cached_documents_apply_while_the_store_is_down(f: &mut Fixture<'_>) -> 
     let gateway = operator.start("gateway", &[&cache_file]).await?;
     operator.put("gateway", "[gateway]\nbody-bytes-max = 256\n")?;
     wait_for_status(&gateway, 300, 413).await?;
+
     let (code, printed) = gateway.running.terminate().await?;
     ensure!(code == 0, "{printed}");
     f.cluster.members[0].kill()?;
     let again = operator.start("gateway", &[&cache_file]).await?;
     wait_for_status(&again, 300, 413).await?;
+
     // The limit applies a moment before the gateway admits requests.
     wait_for_status(&again, 200, 400).await?;
     f.cluster.start_all().await?;

@@ -55,6 +55,7 @@ fn rows(text: &str) -> String {
             .or_default()
             .extend(names.filter(|label| *label != "le"));
     }
+
     let comments = |kind: &'static str| -> BTreeMap<&str, &str> {
         let lines = text.lines().filter_map(|line| line.strip_prefix(kind));
         lines.filter_map(|line| line.split_once(' ')).collect()
@@ -72,14 +73,17 @@ fn rows(text: &str) -> String {
 async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
     let operator = Operator::new(f)?;
     operator.put("gateway", DOCUMENT)?;
+
     let user = operator.start("user", &[]).await?;
     let chat = operator
         .start("chat", &["--chat-listen=127.0.0.1:0"])
         .await?;
+
     // Nothing listens there, so shared limits use the store.
     let gateway = operator
         .start("gateway", &["--gateway-redis=redis://127.0.0.1:1"])
         .await?;
+
     let dir = tempfile::tempdir()?;
     let flags = [
         "order-database",
@@ -90,6 +94,7 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
     let [orders, notifications, queue, traces] =
         flags.map(|flag| format!("--{flag}=sqlite:{}/{flag}.db", dir.path().display()));
     let chain = operator.start("order", &[&orders, &queue]).await?;
+
     let notifier = operator
         .start("notification", &[&notifications, &queue])
         .await?;
@@ -99,9 +104,11 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
         service.wait_ready().await?;
     }
     create_user(&gateway.address).await?;
+
     let refused =
         async || (http_get(&gateway.address, "/users").await.ok()?.status == 429).then_some(());
     wait_until("the limit applies", PROPAGATION_TIMEOUT, refused).await?;
+
     // These metrics appear last: after the gateway has exchanged its usage with the other gateways,
     // and after the first measurements of the order service.
     let late = [
@@ -113,6 +120,7 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
         "orders",
         "spans_exported_total",
     ];
+
     let text = wait_until(
         "all metrics have samples",
         PROPAGATION_TIMEOUT,
@@ -127,6 +135,7 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
         },
     )
     .await?;
+
     let page = format!("{INTRODUCTION}{}", rows(&text));
     let path = framework::root().join("docs/reference/metrics.md");
     if std::env::var_os("UPDATE").is_some() {
@@ -136,6 +145,7 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
         fs::read_to_string(&path)? == page,
         "metrics.md is out of date; it should be:\n{page}"
     );
+
     operator
         .clean_up(f, vec![gateway, notifier, chain, chat, user, collector])
         .await

@@ -152,6 +152,7 @@ impl Load {
                 }
             })
         };
+
         let gateways = gateways
             .iter()
             .cycle()

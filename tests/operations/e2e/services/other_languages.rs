@@ -46,6 +46,7 @@ impl Shop {
         };
         let routes = Router::new().route("/up", get(up));
         let routes = routes.route("/shop", get(async || "open"));
+
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let port = listener.local_addr()?.port();
         let serving = tokio::spawn(axum::serve(listener, routes).into_future());
@@ -132,6 +133,7 @@ async fn registered_program_gets_requests_only_while_it_is_healthy(f: &Fixture<'
     running.wait_for_output("GET /up returned 503").await?;
     wait_until_listed(&catena, "starting").await?;
     wait_for_status(&gateway, 503).await?;
+
     for (is_healthy, state, status) in
         [(true, " up", 200), (false, "down", 503), (true, " up", 200)]
     {
@@ -139,6 +141,7 @@ async fn registered_program_gets_requests_only_while_it_is_healthy(f: &Fixture<'
         wait_until_listed(&catena, state).await?;
         wait_for_status(&gateway, status).await?;
     }
+
     let (code, printed) = running.terminate().await?;
     ensure!(code == 0, "{printed}");
     ensure!(!instances(&catena)?.contains("http://"));
@@ -156,10 +159,12 @@ async fn ctrl_c_reaches_the_command_only_after_deregistration(f: &Fixture<'_>) -
         echo started; sleep 300 & wait"#;
     let leader = leader.env("CATENA", &program);
     let mut running = register(&leader, &shop, "--drain-delay=1s", script).await?;
+
     let watch = catena.spawn(&["ctl", "svc", "watch", "shop"])?;
     watch.wait_for_output("= 1 instances").await?;
     let group = Pid::from_raw(running.id().try_into()?);
     kill_process_group(group.expect("a process id is not 0"), Signal::INT)?;
+
     let (code, printed) = running.wait().await?;
     ensure!(code == 0 && printed.contains("got TERM"), "{printed}");
     ensure!(!printed.contains("got INT"), "{printed}");
@@ -226,6 +231,7 @@ async fn store_may_start_after_register(_f: &Fixture<'_>) -> Result<()> {
     running
         .wait_for_output("if the store is not running")
         .await?;
+
     let _store = catena.spawn(&[
         "server".to_owned(),
         format!("--data-dir={}", dir.path().display()),

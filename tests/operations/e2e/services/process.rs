@@ -54,12 +54,14 @@ impl Service {
             &endpoints,
             &database,
         ];
+
         let running = tool.spawn(&[&fixed, more].concat())?;
         let scheme = if name == "gateway" {
             "http://"
         } else {
             "grpc://"
         };
+
         let begin = format!("{name} ");
         let table = running.wait_for_output(&begin).await?;
         let line = table.lines().find(|line| line.starts_with(&begin));

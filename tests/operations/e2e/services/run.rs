@@ -220,6 +220,7 @@ async fn startup_errors_name_the_cause_and_the_remedy(f: &Fixture<'_>) -> Result
     let dir = tempfile::tempdir()?;
     let taken = std::net::TcpListener::bind("127.0.0.1:0")?;
     let port = taken.local_addr()?.port();
+
     let endpoints = format!("--endpoints={}", f.cluster.endpoints());
     let listen = format!("--user-listen=127.0.0.1:{port}");
     let database = format!(
@@ -230,6 +231,7 @@ async fn startup_errors_name_the_cause_and_the_remedy(f: &Fixture<'_>) -> Result
         "--user-database=sqlite:{}",
         dir.path().join("no/users.db").display()
     );
+
     let refused: [(&[&str], &[&str]); 7] = [
         (&["run"], &["nothing to run", "catena run user"]),
         (
@@ -272,6 +274,7 @@ async fn startup_errors_name_the_cause_and_the_remedy(f: &Fixture<'_>) -> Result
             ],
         ),
     ];
+
     for (args, parts) in refused {
         let output = catena()?.run(args)?.err()?;
         for part in parts {

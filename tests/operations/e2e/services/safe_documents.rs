@@ -110,6 +110,7 @@ async fn new_gateway_has_its_documents_at_the_first_request(f: &Fixture<'_>) -> 
             .run(&["put", "gateway", name, &file, "--force"])?
             .ok()?;
     }
+
     let program = catena()?.env("CATENA_AUTH_FILE", "auth.yaml");
     let gateway = operator.start_as(&program, "gateway", &[]).await?;
     let status = async || {
@@ -118,6 +119,7 @@ async fn new_gateway_has_its_documents_at_the_first_request(f: &Fixture<'_>) -> 
     let first = wait_until("requests are served", PROPAGATION_TIMEOUT, status).await?;
     let second = http_get(&gateway.address, "/ping").await?.status;
     ensure!((first, second) == (200, 429), "{first} {second}");
+
     gateway
         .running
         .wait_for_output("the variable CATENA_AUTH_FILE is not a setting")

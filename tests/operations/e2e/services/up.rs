@@ -55,6 +55,7 @@ async fn start(dir: &Path, more: &[&str]) -> Result<(RunningTool, u16)> {
         "--grpc-port",
         &grpc,
     ];
+
     let running = catena()?.spawn(&[&fixed, more].concat())?;
     running.wait_for_output("Ctrl-C stops").await?;
     Ok((running, http))
@@ -70,10 +71,12 @@ impl Up {
         for gateway in &gateways {
             wait_ready(gateway).await?;
         }
+
         create_user(&gateways[0]).await?;
         for gateway in &gateways {
             get_user(gateway).await?;
         }
+
         Ok(Self {
             running,
             gateways,
@@ -122,18 +125,21 @@ async fn printed_commands_trust_the_certificate(f: &Fixture<'_>) -> Result<()> {
     if !f.cluster.setup.target.is_catena() {
         flags.extend(["--etcd", program]);
     }
+
     let dir = tempfile::tempdir()?;
     let (running, _gateway) = start(dir.path(), &flags).await?;
     let printed = running.output();
     let lines = printed.lines().map(str::trim);
     let commands: Vec<&str> = lines.filter(|line| line.starts_with("curl ")).collect();
     ensure!(commands.len() == 5, "{printed}");
+
     for command in commands {
         ensure!(command.contains(" https://localhost:"), "{command}");
         let answer = Tool::new("/bin/sh".into()).run(&["-c", command])?.ok()?;
         let envelope = answer.trim_start_matches("data: ");
         ensure!(envelope.starts_with(r#"{"code":20"#), "{command}: {answer}");
     }
+
     let (code, printed) = running.interrupt().await?;
     ensure!(code == 0, "{printed}");
     Ok(())
@@ -147,14 +153,17 @@ async fn printed_commands_log_in(f: &Fixture<'_>) -> Result<()> {
     let settings = dir.path().join("auth.yaml");
     let settings = settings.to_str().context("the path is UTF-8")?;
     catena()?.run(&["ctl", "auth", "init", settings])?.ok()?;
+
     // No store runs at this address.
     let token = ["ctl", "--endpoints", "http://127.0.0.1:1", "auth", "token"];
     let token = [&token[..], &["prometheus", "--auth", settings]].concat();
     catena()?.run(&token)?.ok()?;
+
     let mut flags = vec!["--members", "1", "--auth", settings];
     if !f.cluster.setup.target.is_catena() {
         flags.extend(["--etcd", program]);
     }
+
     let (running, _gateway) = start(dir.path(), &flags).await?;
     let printed = running.output();
     let line = |part: &str| {
@@ -162,10 +171,12 @@ async fn printed_commands_log_in(f: &Fixture<'_>) -> Result<()> {
         let found = lines.find(|line| line.contains(part));
         found.with_context(|| format!("no line with {part}: {printed}"))
     };
+
     let shell = |command: &str| Tool::new("/bin/sh".into()).run(&["-c", command])?.ok();
     let program = Target::Catena.program()?;
     let create = line("ctl auth put")?.replace("catena", &program.display().to_string());
     ensure!(shell(&create)?.starts_with("alice: saved"));
+
     let answer: serde_json::Value = serde_json::from_str(&shell(line("/auth/login")?)?)?;
     let token = answer["data"]["access_token"].as_str();
     let token = token.with_context(|| answer.to_string())?;
@@ -180,8 +191,10 @@ async fn printed_commands_log_in(f: &Fixture<'_>) -> Result<()> {
         let output = shell(&command)?;
         ensure!(output.contains(expected), "{command}: {output}");
     }
+
     let refused = shell(line("Bearer TOKEN")?)?;
     ensure!(refused.contains("TOKEN_INVALID"), "{refused}");
+
     let (code, printed) = running.interrupt().await?;
     ensure!(code == 0, "{printed}");
     Ok(())
@@ -205,11 +218,14 @@ async fn services_survive_the_kill_of_any_up_process(f: &Fixture<'_>) -> Result<
         let ready = wait_ready(&up.gateways[index]).await;
         ready.with_context(|| logs(&up.dir.path().join("data")).unwrap_or_default())?;
     }
+
     let (code, printed) = up.running.interrupt().await?;
     ensure!(code == 0, "{printed}");
+
     // The nine services of each process deregistered before the store lost its quorum.
     let logs = logs(&up.dir.path().join("data"))?;
     ensure!(logs.matches("\"deregistered\"").count() == 27, "{logs}");
+
     for late in [
         "expires with its lease",
         "cannot mark this instance as draining",
@@ -251,6 +267,7 @@ async fn services_survive_the_kill_of_any_store_member(f: &mut Fixture<'_>) -> R
         up.answers_until(None, has_leader).await?;
         f.cluster.start_all().await?;
     }
+
     let (code, printed) = up.running.interrupt().await?;
     ensure!(code == 0, "{printed}");
     ensure!(f.ok(&["get", "--prefix", REGISTRATION_PREFIX])?.is_empty());

@@ -29,6 +29,7 @@ pub(super) const CASES: &[Case] = &[
 async fn stalled_handshakes_are_closed_and_block_nobody(store: &mut Store) -> Result<()> {
     store.secure();
     store.start().await?;
+
     let member = &store.cluster.members[0];
     let peer = member.peer_url().replace("http://", "");
     let mut stalled = Vec::new();
@@ -45,11 +46,13 @@ async fn stalled_handshakes_are_closed_and_block_nobody(store: &mut Store) -> Re
             stalled.push(stream);
         }
     }
+
     // One handshake after the other would take over half an hour.
     eventually(&store.etcdctl(LATEST, 0)?, &["put", "k", "v"]).await?;
     for mut stream in stalled {
         ensure!(matches!(stream.read(&mut [0]).await, Ok(0) | Err(_)));
     }
+
     for port in ["on client endpoint", "on peer endpoint"] {
         store
             .logged(0, &[port, "was not completed in time"])
@@ -66,6 +69,7 @@ async fn every_etcdctl_connects(store: &mut Store) -> Result<()> {
         eventually(&etcdctl, &["put", "k", &value]).await?;
         ensure!(eventually(&etcdctl, &["get", "k"]).await? == format!("k\n{value}\n"));
     }
+
     let (etcdctl, url) = (store.etcdctl(Etcdctl::Catena, 0)?, store.url(0));
     let mirror = etcdctl.spawn(&[
         "make-mirror",
@@ -78,6 +82,7 @@ async fn every_etcdctl_connects(store: &mut Store) -> Result<()> {
         &format!("--dest-key={}", store.client.key),
         &url,
     ])?;
+
     let watch = etcdctl.spawn(&[
         "watch",
         "--dial-timeout=90s",
@@ -101,10 +106,12 @@ async fn refused_clients_are_logged_with_address_and_cause(store: &mut Store) ->
         "--client-cert-allowed-hostname=other.test,client.test",
     ]);
     store.start().await?;
+
     let (anonymous, other) = (store.anonymous(LATEST, 0)?, Authority::new("other")?);
     store.refuses(&anonymous, "sent no certificate").await?;
     let plain = LATEST.tool(&store.cluster.members[0].endpoint())?;
     store.refuses(&plain, "does not use TLS").await?;
+
     for (pair, cause) in [
         (
             other.issue("client", &["client.test"])?,
@@ -149,6 +156,7 @@ async fn every_port_serves_http_only_with_a_certificate(store: &mut Store) -> Re
         &format!("--listen-metrics-urls={metrics}"),
         "--tls-min-version=TLS1.3",
     ]);
+
     let anonymous = Tool::new("curl".into())
         .leading_arg("--fail")
         .default_flag("--noproxy", "*");
@@ -164,6 +172,7 @@ async fn every_port_serves_http_only_with_a_certificate(store: &mut Store) -> Re
         anonymous.run(&[&url])?.err()?;
         curl.run(&["--tls-max", "1.2", &url])?.err()
     };
+
     store.start().await?;
     check(&store.url(0)).await?;
     check(&metrics).await?;

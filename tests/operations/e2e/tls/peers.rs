@@ -25,6 +25,7 @@ async fn running_cluster_moves_to_tls_one_member_at_a_time(store: &mut Store) ->
     let plain = LATEST.tool(&store.cluster.endpoints())?;
     eventually(&plain, &["put", "step/0", "plain"]).await?;
     store.use_certificates();
+
     for index in 0..3 {
         let member = &mut store.cluster.members[index];
         for (flag, url) in [("client", member.endpoint()), ("peer", member.peer_url())] {
@@ -32,6 +33,7 @@ async fn running_cluster_moves_to_tls_one_member_at_a_time(store: &mut Store) ->
         }
         restart(store, index, &format!("step/1{index}")).await?;
     }
+
     for index in 0..3 {
         let etcdctl = store.etcdctl(LATEST, index)?;
         let (id, _) = id_and_leader(&etcdctl).await?;
@@ -41,16 +43,19 @@ async fn running_cluster_moves_to_tls_one_member_at_a_time(store: &mut Store) ->
         );
         eventually(&plain, &["member", "update", &format!("{id:x}"), &url]).await?;
     }
+
     // `--initial-cluster` keeps its old URLs.
     for index in 0..3 {
         use_https(&mut store.cluster.members[index]);
         restart(store, index, &format!("step/3{index}")).await?;
     }
+
     for index in 0..3 {
         let etcdctl = store.etcdctl(LATEST, index)?;
         let keys = eventually(&etcdctl, &["get", "--prefix", "--keys-only", "step/"]).await?;
         ensure!(keys.split_whitespace().count() == 7, "{keys}");
     }
+
     let etcdctl = store.etcdctl(LATEST, 0)?;
     wait_until("all URLs use TLS", STEP_TIMEOUT, async || {
         let members = etcdctl.run(&["member", "list"]).ok()?.ok().ok()?;
@@ -88,11 +93,13 @@ async fn cluster_outlives_its_leader(store: &mut Store) -> Result<()> {
     store.member = store
         .authority
         .issue_for("accepting", HOSTS, &[ServerAuth])?;
+
     // This name must be resolved.
     let opening = store
         .authority
         .issue_for("opening", &["localhost"], &[ClientAuth])?;
     let [certificate, key] = client_certificate_flags(&opening);
+
     store.secure();
     store.add_flags(&[
         &certificate,
@@ -100,8 +107,10 @@ async fn cluster_outlives_its_leader(store: &mut Store) -> Result<()> {
         "--peer-cert-allowed-cn=accepting,opening",
     ]);
     store.start().await?;
+
     let value = "v".repeat(100_000);
     eventually(&store.etcdctl(LATEST, 0)?, &["put", "k", &value]).await?;
+
     let leader = wait_until("a leader", STEP_TIMEOUT, async || {
         for index in 0..3 {
             let (id, leader) = id_and_leader(&store.etcdctl(LATEST, index).ok()?)
@@ -114,10 +123,12 @@ async fn cluster_outlives_its_leader(store: &mut Store) -> Result<()> {
         None
     })
     .await?;
+
     store.cluster.members[leader].kill()?;
     let other = store.etcdctl(LATEST, (leader + 1) % 3)?;
     eventually(&other, &["put", "later", "v"]).await?;
     store.spawn()?;
+
     let get = ["get", "--print-value-only", "k", "m"];
     let values = eventually(&store.etcdctl(LATEST, leader)?, &get).await?;
     ensure!(values == format!("{value}\nv\n"));
@@ -128,10 +139,12 @@ async fn member_joins_and_catches_up(store: &mut Store) -> Result<()> {
     store.secure();
     store.add_flags(&["--snapshot-count=5", "--snapshot-catchup-entries=1"]);
     store.start().await?;
+
     let first = store.etcdctl(Etcdctl::Catena, 0)?;
     for number in 0..20 {
         eventually(&first, &["put", "k", &number.to_string()]).await?;
     }
+
     let url = https(&store.cluster.prepare_joining("second")?.peer_url());
     let add = [
         "member",
@@ -140,6 +153,7 @@ async fn member_joins_and_catches_up(store: &mut Store) -> Result<()> {
         "--learner",
         &format!("--peer-urls={url}"),
     ];
+
     wait_until("the member is added", STEP_TIMEOUT, async || {
         // An attempt that timed out may have added it.
         first.run(&add).ok()?;
@@ -153,6 +167,7 @@ async fn member_joins_and_catches_up(store: &mut Store) -> Result<()> {
     .await?;
     store.secure();
     store.spawn()?;
+
     let second = store.etcdctl(LATEST, 1)?;
     wait_until("the member has the data", STEP_TIMEOUT, async || {
         let output = second.run(&["get", "--consistency=s", "k"]).ok()?;
@@ -167,6 +182,7 @@ async fn certificate_must_name_the_address_of_a_member(store: &mut Store) -> Res
     store.secure();
     store.add_flags(&[&certificate, &key]);
     store.spawn()?;
+
     let cause = "is not for its address 127.0.0.1";
     wait_until("a member refuses the other", STEP_TIMEOUT, async || {
         let mut members = store.cluster.members.iter();
@@ -175,6 +191,7 @@ async fn certificate_must_name_the_address_of_a_member(store: &mut Store) -> Res
             .then_some(())
     })
     .await?;
+
     for member in &mut store.cluster.members {
         member.kill()?;
     }
@@ -186,14 +203,17 @@ async fn generated_certificates_encrypt_all_ports(store: &mut Store) -> Result<(
     store.use_https();
     store.add_flags(&["--auto-tls", "--peer-auto-tls"]);
     store.spawn()?;
+
     for (index, program) in [LATEST, Etcdctl::Catena].into_iter().enumerate() {
         let etcdctl = program.tool(&store.url(index))?;
         eventually(&etcdctl, &["--insecure-skip-tls-verify", "put", "k", "v"]).await?;
     }
+
     store
         .anonymous(Etcdctl::Catena, 1)?
         .run(&["--command-timeout=1s", "get", "k"])?
         .err()?;
+
     let own = store.cluster.members[0]
         .data_dir()
         .join("fixtures/client/cert.pem");

@@ -119,6 +119,7 @@ impl Store {
             r#""remote-addr":"127.0.0.1:"#,
             cause,
         ];
+
         // etcd's etcdctl tries again until its time is over.
         let _running = etcdctl.spawn(&[
             "--dial-timeout=90s",
@@ -128,6 +129,7 @@ impl Store {
             "yes",
         ])?;
         self.logged(0, &texts).await?;
+
         let written = eventually(&self.etcdctl(LATEST, 0)?, &["get", "refused"]).await?;
         ensure!(written.is_empty(), "{cause}: the write was accepted");
         Ok(())

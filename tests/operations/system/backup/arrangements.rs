@@ -144,11 +144,13 @@ async fn failing_steps_stop_neither_retention_nor_copies(chain: &Chain) -> Resul
         ["127.0.0.1", "127.0.0.2"],
         "--backup-interval=1s --backup-keep=1",
     );
+
     // A link cannot replace a folder, and a folder cannot be deleted like a file.
     let obstacle = "catena-20200101T000000Z.tar.gz";
     for name in ["latest.tar.gz", obstacle] {
         fs::create_dir_all(format!("{}/backups/{name}", second.dir))?;
     }
+
     let _running = [first.start()?, second.start()?];
     let newest = async || {
         second
@@ -156,12 +158,14 @@ async fn failing_steps_stop_neither_retention_nor_copies(chain: &Chain) -> Resul
             .pop()
             .filter(|path| !path.ends_with(obstacle))
     };
+
     let copied = poll("a backup is copied", newest).await?;
     let is_replaced = async || {
         let backups = second.backups();
         (!backups.contains(&copied) && backups.last() > Some(&copied)).then_some(())
     };
     poll("a later copy replaces it", is_replaced).await?;
+
     let problems = "etcdctl get --prefix /observe/v1/default/backups/problems/";
     second.wait_for(problems, "cannot delete").await.map(drop)
 }

@@ -53,6 +53,7 @@ fn machines<const N: usize>(chain: &Chain, hosts: [&str; N], flags: &str) -> [Ma
             args += " order inventory payment notification gateway --gateway-listen=";
             args += &chain.gateway.address;
         }
+
         let args = args.split_whitespace().map(str::to_owned).collect();
         Machine {
             args,
@@ -289,6 +290,7 @@ async fn full_store_can_be_saved(chain: &Chain) -> Result<()> {
     let running = machine.start()?;
     chain.wait_until_ready().await?;
     machine.wait_for("backup ls", ".tar.gz").await?;
+
     // The member clears its alarm while 1 % of its quota is free, so the last values are smaller than that.
     let mut number = 0;
     let mut is_refused = async |bytes: usize| {
@@ -299,6 +301,7 @@ async fn full_store_can_be_saved(chain: &Chain) -> Result<()> {
             .await
             .is_ok_and(|it| it.stderr.contains("space exceeded"))
     };
+
     while !is_refused(100_000).await {}
     for _ in 0..20 {
         machine.catena("etcdctl alarm disarm").await?;
@@ -306,6 +309,7 @@ async fn full_store_can_be_saved(chain: &Chain) -> Result<()> {
             break;
         }
     }
+
     let both_kinds_are_saved = async |running: &RunningTool| {
         machine.wait_for_two_backups(running).await?;
         machine
@@ -313,12 +317,15 @@ async fn full_store_can_be_saved(chain: &Chain) -> Result<()> {
             .await
     };
     both_kinds_are_saved(&running).await?;
+
     // After a restart, the service gets no lease. With this quota, the member cannot clear its alarm.
     running.terminate().await?;
+
     let mut smaller = machine.clone();
     smaller
         .args
         .push("--quota-backend-bytes=1000000".to_owned());
+
     let running = smaller.start()?;
     machine
         .wait_for("etcdctl lease list", "found 0 leases")

@@ -24,6 +24,7 @@ fn run(case: &str) -> Result<()> {
         programs::helm()?,
         programs::seaweedfs()?,
     ];
+
     let path = folders
         .map(|folder| format!("{}:", folder.display()))
         .concat()
@@ -32,10 +33,12 @@ fn run(case: &str) -> Result<()> {
     for flag in ["--net", "--mount", "--pid", "--mount-proc", "--kill-child"] {
         isolated = isolated.leading_arg(flag);
     }
+
     let allowed = isolated
         .run(&["python3", "--version"])
         .and_then(|output| output.ok());
     allowed.map_err(|error| MissingProgram::new("Python in new namespaces", error))?;
+
     let dir = tempfile::tempdir()?;
     let script = root().join("tests/operations/system/chart/cases.py");
     let arguments = [

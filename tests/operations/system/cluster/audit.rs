@@ -42,10 +42,12 @@ async fn store_records_its_clients(site: &Site) -> Result<()> {
         site.succeeds(&format!("{etcdctl} put {key} {SECRET}"))?;
         finds(site, &key, &[" reports ", "put", "ok"]).await?;
     }
+
     site.succeeds("catena etcdctl del /reports/old/ --prefix")?;
     finds(site, "/reports/old/2", &["root", "delete", "ok"]).await?;
     site.succeeds(&format!("catena etcdctl user add eve:{SECRET}"))?;
     finds(site, "eve", &["root", "user-add", "ok"]).await?;
+
     for (command, target, action) in [
         ("del /other", "/other", "delete"),
         ("get /other", "/other", "get"),
@@ -55,6 +57,7 @@ async fn store_records_its_clients(site: &Site) -> Result<()> {
         site.prints(&format!("{AS_REPORTS} {command}"), "permission denied")?;
         finds(site, target, &["reports", action, "refused"]).await?;
     }
+
     let search =
         "cd catena-cluster/clients/reports; catena ctl audit --cert client.pem --key client.key";
     site.prints(search, "permission denied").map(drop)

@@ -93,9 +93,11 @@ async fn replace_lost_machine(site: &Site) -> Result<()> {
     site.notified("firing", &["\"member\"", "10.0.0.3"]).await?;
     site.wait_for_text("catena ctl audit greeting", "its records are missing")
         .await?;
+
     let [replace, restore, start] = blocks("Replacing a machine")?[..] else {
         bail!("the section has other blocks");
     };
+
     site.run_block(replace).await?;
     match site.orders {
         Orders::Postgres => place_orders(site, 1).await?,
@@ -106,6 +108,7 @@ async fn replace_lost_machine(site: &Site) -> Result<()> {
             site.run_block(restore).await?;
         }
     }
+
     site.run_block(start).await?;
     site.notified("resolved", &["\"member\"", "10.0.0.3"])
         .await?;
@@ -137,11 +140,13 @@ async fn nothing_is_lost(site: &Site, machine: usize, orders: &[String]) -> Resu
         "access_token",
     )
     .await?;
+
     let found = confirmed_orders(site)?;
     ensure!(
         orders.iter().all(|id| found.contains(id)),
         "{orders:?} became {found:?}"
     );
+
     site.wait_for_text("catena ctl reconcile --dry-run", "findings: 0,")
         .await
         .map(drop)

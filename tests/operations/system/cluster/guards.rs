@@ -41,11 +41,13 @@ async fn keys_are_replaced(site: &Site) -> Result<()> {
         "({as_thief} watch /reports/open --rev 1) >watched 2>&1 &"
     ))?;
     site.wait_for_text("cat watched", "yes").await?;
+
     for owner in ["client reports", "root", "machine 10.0.0.2", "program shop"] {
         let is_everywhere = |out: &ToolOutput| out.code == 0 && !out.stdout.contains("NOT YET");
         let steps = site
             .repeat(&format!("catena cluster rekey {owner}"), is_everywhere)
             .await?;
+
         if owner.starts_with("machine") {
             site.wait_for_text(
                 "catena cluster lock-out machine 10.0.0.1",
@@ -58,11 +60,13 @@ async fn keys_are_replaced(site: &Site) -> Result<()> {
             )
             .await?;
         }
+
         if let Some((_, commands)) = steps.split_once("other:\n") {
             site.succeeds(commands)?;
         }
     }
     site.succeeds(&format!("{AS_REPORTS} put /reports/open hidden"))?;
+
     for (files, port) in [
         ("admin/client", 2379),
         ("clients/reports/client", 2379),
@@ -74,6 +78,7 @@ async fn keys_are_replaced(site: &Site) -> Result<()> {
         );
         site.repeat(&call, is_refused_by_tls).await?;
     }
+
     site.wait_for_text(
         &format!("{CURL} {WITH_TOKEN} https://10.0.0.2:8080/shop"),
         "open",
@@ -101,10 +106,12 @@ async fn strangers_are_refused(site: &Site) -> Result<()> {
             .parse()
             .ok()
     };
+
     let mut ports: Vec<u16> = listening.lines().filter_map(port).collect();
     ports.sort_unstable();
     ports.dedup();
     ensure!(ports == PORTS, "{listening}");
+
     for port in [2379, 2380] {
         site.repeat(
             &format!("{CURL} https://10.0.0.3:{port}/version"),
@@ -112,12 +119,14 @@ async fn strangers_are_refused(site: &Site) -> Result<()> {
         )
         .await?;
     }
+
     for port in PORTS {
         site.run(&format!("{CURL} http://10.0.0.3:{port}/readyz"))?
             .err()?;
     }
     site.wait_for_text(&format!("{CURL} https://10.0.0.3:8080/users"), "error: 401")
         .await?;
+
     for (path, status) in [
         ("50051/example.UserService/GetUser", 16),
         ("50061/example.ChatService/BidirectionalChat", 16),
@@ -158,6 +167,7 @@ pub(super) async fn program_is_called_only_through_gateways(site: &Site) -> Resu
     )?;
     site.succeeds("catena ctl grant shop --no-password --discover stock")?;
     site.follow("Your own programs").await?;
+
     site.wait_for_text("catena etcdctl role get shop~default", "stock/")
         .await?;
     site.wait_for_text(
@@ -167,11 +177,13 @@ pub(super) async fn program_is_called_only_through_gateways(site: &Site) -> Resu
     .await?;
     site.wait_for_text(&format!("{CURL} https://10.0.0.1:8080/shop"), "error: 401")
         .await?;
+
     site.repeat(
         &format!("{CURL} https://10.0.0.2:5000/shop"),
         is_refused_by_tls,
     )
     .await?;
+
     let as_shop = "cd catena-cluster/programs/shop/*; ETCDCTL_CERT=client.pem ETCDCTL_KEY=client.key catena etcdctl";
     site.prints(
         &format!("{as_shop} get /auth/ --prefix"),

@@ -30,6 +30,7 @@ pub(crate) fn add(suite: &mut Suite) {
     add("survives_its_faults_with_postgres", || {
         run(Orders::Postgres, faults::survive)
     });
+
     add("own_site", || {
         // The packages cannot be installed from within the network.
         crate::console::install::script_command("own_site.js")?;

@@ -79,13 +79,16 @@ impl Site {
                 address(machine)
             ))?;
         }
+
         let bin = dir.path().join("bin");
         fs::create_dir(&bin)?;
         symlink(catena_binary(), bin.join("catena"))?;
+
         let stand_in = framework::root().join("tests/operations/system/cluster/stand-in");
         for name in ["ssh", "scp", "systemctl", "useradd"] {
             symlink(&stand_in, bin.join(name))?;
         }
+
         let webhook = Webhook::default();
         let receiver = webhook.clone();
         network.spawn_task("c", async move {
@@ -93,6 +96,7 @@ impl Site {
                 .serve(TcpListener::bind((CLIENT, WEBHOOK_PORT)).await?)
                 .await
         })?;
+
         let (mut database, mut orders_flag) = (None, "--orders-on 10.0.0.3".to_owned());
         if orders == Orders::Postgres {
             // The page promises that PostgreSQL's default limit is enough.
@@ -104,6 +108,7 @@ impl Site {
             let url = server.create_database()?.replace("127.0.0.1", CLIENT);
             (database, orders_flag) = (Some(server), format!("--database {url}"));
         }
+
         Ok(Self {
             orders,
             orders_flag,
@@ -209,6 +214,7 @@ impl Site {
                         .eq(words.iter().copied())
                 })
             };
+
             let machines = out
                 .stdout
                 .lines()

@@ -32,6 +32,7 @@ pub(super) async fn check(site: &Site) -> Result<()> {
         "catena etcdctl user grant-role reports root; {AS_THIEF}"
     ))?;
     site.notified("firing", &["client reports"]).await?;
+
     for host in ["10.0.0.1", "10.0.0.2", "10.0.0.3"] {
         site.succeeds(&format!("ssh root@{host} 'systemctl kill catena-member; rm -r /var/lib/catena-member; systemctl enable catena-member'"))?;
         site.notified("firing", &[&format!("{host} data"), "has replaced itself"])
@@ -39,12 +40,14 @@ pub(super) async fn check(site: &Site) -> Result<()> {
         site.wait_for_success("catena etcdctl endpoint health")
             .await?;
     }
+
     // Half as much again as the quota.
     for _ in 0..60 {
         site.succeeds(
             "head -c 400000 /dev/zero | tr '\\0' x | catena etcdctl put churn; sleep 0.2",
         )?;
     }
+
     failed_upload_alerts_and_deletes_nothing(site).await?;
     site.wait_for_success("for log in *.catena-member.log; do test $(grep -c 'renewed a certificate' $log) -ge 3; done").await?;
     site.wait_for_success("test $(grep -c 'will restart' 10.0.0.2.catena-shop.log) -ge 3")
@@ -54,6 +57,7 @@ pub(super) async fn check(site: &Site) -> Result<()> {
         "open",
     )
     .await?;
+
     site.wait_for_success("touch stop; test -e stopped").await?;
     no_write_is_lost(site)?;
     parts_are_recovered(site).await?;
@@ -71,12 +75,14 @@ async fn create(site: &Site) -> Result<()> {
         script.display()
     ))?
     .ok()?;
+
     let flags = format!(
         "--certificate-lifetime 2m --backup-bucket 's3://key:se/cret@backups/shop?endpoint=http://{CLIENT}:8333'"
     );
     let commands = blocks("Creating the cluster")?[0].replace("--orders-on 10.0.0.3", &flags);
     let (init, start) = commands.split_once('\n').unwrap_or_default();
     site.succeeds(init)?;
+
     let path = site.path("catena-cluster/cluster.toml");
     let text = std::fs::read_to_string(&path)?;
     std::fs::write(
@@ -87,6 +93,7 @@ async fn create(site: &Site) -> Result<()> {
         ),
     )?;
     site.run("catena cluster update")?.ok()?;
+
     site.run_block(start).await?;
     site.wait_for_text("catena etcdctl auth status", "Status: true")
         .await
@@ -96,17 +103,20 @@ async fn create(site: &Site) -> Result<()> {
 async fn failed_upload_alerts_and_deletes_nothing(site: &Site) -> Result<()> {
     let has_two = |out: &ToolOutput| out.stdout.matches(".tar.gz.age").count() == 2;
     site.repeat("catena backup ls", has_two).await?;
+
     let rule = "INPUT -i eth0 -p tcp --dport 8333 -j REJECT --reject-with tcp-reset";
     site.succeeds(&format!("iptables -w -I {rule}"))?;
     site.notified("firing", &["\"backup\"", "s3://backups/shop/"])
         .await?;
     ensure!(site.succeeds("catena backup ls")?.matches(".age").count() >= 2);
+
     site.wait_for_text("catena backup verify bucket:latest", "is verified")
         .await?;
     site.prints(
         "catena backup verify bucket:latest --identity=",
         "is encrypted",
     )?;
+
     site.wait_for_text(
         &format!(
             "{}/tests/operations/system/cluster/curl-s3 {CLIENT}:8333/backups/shop/README",
@@ -140,6 +150,7 @@ async fn parts_are_recovered(site: &Site) -> Result<()> {
         .await?;
     site.succeeds("catena backup fetch bucket:latest part.tar.gz")?;
     site.succeeds("catena etcdctl del /load/ --prefix; catena etcdctl put /load/new y; catena etcdctl put churn y")?;
+
     let recover = "catena backup recover part.tar.gz";
     for flags in ["", "--apply"] {
         site.prints(
@@ -147,12 +158,14 @@ async fn parts_are_recovered(site: &Site) -> Result<()> {
             "create  /load/end",
         )?;
     }
+
     no_write_is_lost(site)?;
     site.prints(
         "catena etcdctl get /load/new; catena etcdctl get churn",
         "y\nchurn\ny\n",
     )?;
     site.succeeds("catena ctl config rm gateway routes.yaml")?;
+
     site.prints(
         &format!("{recover} --document gateway/routes.yaml --apply"),
         "+gateway:",
@@ -172,6 +185,7 @@ async fn comes_back_from_the_bucket(site: &Site) -> Result<()> {
     site.succeeds("catena etcdctl put last x")?;
     site.wait_for_success("catena backup recover bucket:latest --prefix last --show")
         .await?;
+
     // The backup is older than this lock-out.
     site.succeeds("iptables -w -I INPUT -i eth0 -p tcp --dport 8333 -j REJECT; catena cluster lock-out client reports")?;
     site.succeeds("ssh root@10.0.0.2 systemctl disable catena-shop")?;
@@ -181,6 +195,7 @@ async fn comes_back_from_the_bucket(site: &Site) -> Result<()> {
     site.succeeds("cd catena-cluster; rm -r cluster.toml machines programs clients")?;
     site.run_block(blocks("Restoring a backup")?[1]).await?;
     site.follow("Restoring a backup").await?;
+
     site.wait_for_success("catena etcdctl endpoint health")
         .await?;
     no_write_is_lost(site)?;

@@ -207,10 +207,12 @@ async fn other_sites_cannot_change_or_frame(chain: &mut Chain) -> Result<()> {
         let response = console.with(name, value).post("apply", &change).await?;
         assert_eq!(response.status, status, "{name}: {value}");
     }
+
     let page = console.get("documents").await?;
     assert!(!page.body.contains(">shop<"), "{}", page.body);
     let policy = page.headers["content-security-policy"].to_str()?;
     assert!(policy.contains("frame-ancestors 'none'") && !policy.contains("unsafe"));
+
     let own = console.with("origin", &format!("http://{}", console.address));
     assert_eq!(own.post("apply", &change).await?.status, 200);
     Ok(())

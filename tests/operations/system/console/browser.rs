@@ -87,6 +87,7 @@ async fn an_alert_leads_to_its_log_line_and_the_canary(chain: &mut Chain) -> Res
         &["collector"],
         &[&database, "--collector-resolution=200ms"],
     )?;
+
     let split = "upstreams: { catena-inventory: { split: [{ weight: 10 }, { version: '2', weight: 90 }] } }";
     let store = chain.store.client(0)?;
     store
@@ -95,6 +96,7 @@ async fn an_alert_leads_to_its_log_line_and_the_canary(chain: &mut Chain) -> Res
     store
         .put("/services/catena-inventory/1", "127.0.0.1:1")
         .await?;
+
     let console = start_alone(chain).await?;
     chain.add_with("old", &["gateway"], &["--service-version=1"])?;
     console
@@ -106,6 +108,7 @@ async fn an_alert_leads_to_its_log_line_and_the_canary(chain: &mut Chain) -> Res
             &[("name", "notes.yaml")],
         ))
         .await?;
+
     // A version is new only if the collector has known the service without it for two buckets.
     tokio::time::sleep(Duration::from_secs(1)).await;
     chain.kill("old")?;
@@ -114,17 +117,20 @@ async fn an_alert_leads_to_its_log_line_and_the_canary(chain: &mut Chain) -> Res
         &["gateway"],
         &["--service-version=2", "--trace-sampling=1"],
     )?;
+
     let load = async {
         loop {
             let _fails = chain.gateway.request("GET", "/products/tea", "", "").await;
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
+
     let args = [&*console.address];
     tokio::select! {
         result = run(&script, &args) => result?,
         () = load => unreachable!(),
     };
+
     let split = chain.ctl("config get _shared canary.yaml").await?.concat();
     ensure!(split.contains("version: '2', weight: 0"), "{split}");
     Ok(())
@@ -166,6 +172,7 @@ async fn fill_store(chain: &Chain) -> Result<()> {
         chain.store.client(0)?,
         Vec::from_iter(keys.chain(instances).map(Operation::op)),
     );
+
     for success in puts.chunks(100).map(<[_]>::to_vec) {
         store
             .txn(TxnRequest {
@@ -181,6 +188,7 @@ async fn fill_store(chain: &Chain) -> Result<()> {
 /// 560,000 traces of one span, which is the worst case for a search. One trace in 100 has failed.
 async fn fill_collector(chain: &Chain) -> Result<()> {
     const NO_TABLES: Tables = Tables::new("test", &[]);
+
     let file = Database::connect(&chain.sqlite("traces"), &NO_TABLES)
         .await?
         .patient();
@@ -191,6 +199,7 @@ async fn fill_collector(chain: &Chain) -> Result<()> {
         file.execute(insert, values![service, now, format!("shop-{service}")])
             .await?;
     }
+
     // The collector gives positive numbers to the traces that arrive meanwhile.
     let traces = "WITH RECURSIVE n(i) AS (SELECT ? UNION ALL SELECT i + 1 FROM n LIMIT 10000)
         INSERT INTO traces (number, id, received_ms, start_us, end_us, spans, errors, dropped)
@@ -203,6 +212,7 @@ async fn fill_collector(chain: &Chain) -> Result<()> {
             .await?;
         file.execute(spans, values![first]).await?;
     }
+
     let latencies = Vec::from_iter((30..45).map(|bucket| (bucket, 10)));
     let figures = json!({"count": 150, "errors": 1, "latencies": latencies});
     for bucket in 0..287 {
@@ -215,6 +225,7 @@ async fn fill_collector(chain: &Chain) -> Result<()> {
             "figures": Vec::from_iter((0..400).map(|line| (key(line), &figures))),
             "versions": [[{"service": "shop-0", "version": version}, start_ms]],
         });
+
         let insert = "INSERT INTO history (writer, start_ms, end_ms, written_ms, series, lines) VALUES (0, ?, ?, ?, x'', ?)";
         file.execute(
             insert,
@@ -227,6 +238,7 @@ async fn fill_collector(chain: &Chain) -> Result<()> {
         )
         .await?;
     }
+
     file.close().await;
     Ok(())
 }
@@ -243,6 +255,7 @@ async fn send_trace(chain: &Chain) -> Result<String> {
         json!({"traceId": trace, "spanId": format!("{id:016x}"), "parentSpanId": parent, "name": format!("step {id}"),
             "startTimeUnixNano": begin.to_string(), "endTimeUnixNano": end.to_string()})
     };
+
     let resource =
         json!({"attributes": [{"key": "service.name", "value": {"stringValue": "large"}}]});
     for batch in 0..20 {

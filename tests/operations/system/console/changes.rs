@@ -103,14 +103,17 @@ async fn dead_letters_are_replayed_and_orders_retried(chain: &mut Chain) -> Resu
     chain.set("queue-attempts", "2");
     chain.set("queue-retry-pause", "10ms");
     chain.set("order-step-timeout", "1h");
+
     let console = start_with_chain(chain).await?;
     let (shop, inventory) = (&chain.gateway, database(chain, "inventory").await?);
     shop.add_product("tea", 10).await?;
     shop.deposit("ann", 5 * PRICE).await?;
+
     for action in ["replay", "discard"] {
         inventory
             .execute("ALTER TABLE reservations RENAME TO hidden", values![])
             .await?;
+
         let id = shop.place("ann", action, 1).await?;
         let page = "dead-letters?topic=inventory-commands&group=catena-inventory";
         console
@@ -120,10 +123,12 @@ async fn dead_letters_are_replayed_and_orders_retried(chain: &mut Chain) -> Resu
         inventory
             .execute("ALTER TABLE hidden RENAME TO reservations", values![])
             .await?;
+
         console.change(json!({"action": action, "topic": "inventory-commands", "group": "catena-inventory"})).await?;
         if action == "discard" {
             console.change(json!({"action": "retry", "id": id})).await?;
         }
+
         console
             .wait_for(&format!("order?id={id}"), "CONFIRMED")
             .await?;
@@ -131,6 +136,7 @@ async fn dead_letters_are_replayed_and_orders_retried(chain: &mut Chain) -> Resu
             .wait_for(&format!("search?q={id}"), &format!("order?id={id}"))
             .await?;
     }
+
     console.change(json!({"action": "reconcile"})).await?;
     console.wait_for("changes", "findings: 0").await?;
     console
@@ -146,6 +152,7 @@ async fn an_incident_is_shown_and_silenced(chain: &mut Chain) -> Result<()> {
         &["collector"],
         &[&database, "--collector-resolution=100ms"],
     )?;
+
     // All requests for products fail, because the instance of the inventory service is dead.
     (chain
         .store
@@ -153,6 +160,7 @@ async fn an_incident_is_shown_and_silenced(chain: &mut Chain) -> Result<()> {
         .put("/services/catena-inventory/1", "127.0.0.1:1"))
     .await?;
     chain.add("gateway", &["gateway"])?;
+
     let console = start_alone(chain).await?;
     let load = async {
         loop {
@@ -160,17 +168,20 @@ async fn an_incident_is_shown_and_silenced(chain: &mut Chain) -> Result<()> {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
+
     let silence = async {
         console.wait_for("", "gateway: errors").await?;
         console
             .wait_for("alerts", "Likely causes</h3><ol><li>")
             .await?;
+
         let silence = json!({"action": "silence", "duration": "1h", "comment": "known"});
         // A new alert makes the preview stale.
         poll("the silence is created", async || {
             console.change(silence.clone()).await.ok()
         })
         .await?;
+
         let page = console.wait_for("alerts", ">silenced<").await?;
         let id = between(&page, "id=\"silence ", "\"")?;
         console
@@ -178,6 +189,7 @@ async fn an_incident_is_shown_and_silenced(chain: &mut Chain) -> Result<()> {
             .await?;
         console.wait_for("alerts", ">open<").await.map(drop)
     };
+
     tokio::select! {
         result = silence => result,
         () = load => unreachable!(),

@@ -40,6 +40,7 @@ fn paths(name: &str) -> Result<[String; 3], MissingProgram> {
     let chromium = programs
         .find(|program| program.is_file())
         .ok_or_else(missing)?;
+
     let project = root().join("tests/operations/system/console");
     let modules = node_modules("console-browser", &project);
     let modules = modules.map_err(|error| MissingProgram::new("Playwright", error))?;

@@ -63,10 +63,12 @@ async fn a_part_that_hangs_leaves_the_rest_of_a_page(chain: &mut Chain) -> Resul
     let database = format!("--collector-database={}", chain.sqlite("traces"));
     let flags = [&*database, "--collector-ttl=10m", "--order-ttl=10m"];
     chain.add_with("parts", &["collector", "order"], &flags)?;
+
     let console = start_alone(chain).await?;
     console.wait_for("orders", "<td>catena-order</td>").await?;
     console.wait_for("services", "catena-collector").await?;
     chain.process("parts")?.signal(Signal::STOP)?;
+
     let (overview, orders) = tokio::try_join!(
         console.wait_for("", "leader</span>"),
         console.wait_for("orders", "<td>catena-order</td>"),

@@ -18,12 +18,14 @@ async fn markup_stays_text(chain: &mut Chain) -> Result<()> {
     let encoded = "%3C/textarea%3E%22%3E%3Cimg%20src%3Dx%20onerror%3Dalert(1)%3E";
     store.put(format!("/t/{markup}"), markup).await?;
     store.put(&b"/t/\xff"[..], "not UTF-8").await?;
+
     let edit = console.edit("shop", &format!("a: '{markup}'")).await?;
     let edit = with_fields(edit, &[("comment", markup)]);
     let mut pages = vec![
         console.preview(edit.clone()).await?.0,
         console.change(edit).await?,
     ];
+
     for page in [
         "keys?prefix=/t/%3C/".to_owned(),
         format!("key?key=/t/{encoded}"),
@@ -35,12 +37,14 @@ async fn markup_stays_text(chain: &mut Chain) -> Result<()> {
     ] {
         pages.push(console.wait_for(&page, "&lt;img src=x").await?);
     }
+
     for page in pages {
         assert!(
             page.contains("&lt;img src=x") && !page.contains("<img src=x"),
             "{page}"
         );
     }
+
     console
         .wait_for("keys?prefix=/t/", "key?key=/t/%FF")
         .await?;

@@ -14,6 +14,7 @@ async fn a_log_line_stands_below_its_span(chain: &mut Chain) -> Result<()> {
     chain.add("all", &["collector", "console"])?;
     let (trace, id) = ("ab".repeat(16), "cd".repeat(8));
     let spans = json!([{"traceId": trace, "id": id, "name": "pay", "timestamp": 1}]);
+
     let body = json!({"stringValue": "<b>declined</b> with token=hush"});
     let record = json!({"traceId": trace, "spanId": id, "severityText": "ERROR", "body": body});
     let logs = json!({"resourceLogs": [{"scopeLogs": [{"logRecords": [record]}]}]});
@@ -25,6 +26,7 @@ async fn a_log_line_stands_below_its_span(chain: &mut Chain) -> Result<()> {
         })
         .await?;
     }
+
     let console = Console::of(chain, "all").await?;
     let line = "</details><details class=\"log\">";
     let page = console.wait_for(&format!("trace?id={trace}"), line).await?;

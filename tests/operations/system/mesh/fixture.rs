@@ -98,6 +98,7 @@ impl Python {
             &python_program("mesh_service.py"),
             &port.to_string(),
         ])?;
+
         Ok(Self {
             process,
             address,
@@ -141,6 +142,7 @@ pub(super) async fn start_greeter(chain: &Chain, version: &'static str) -> Resul
         .fallback(async move |Extension(caller): Extension<Caller>| {
             Json(format!("greeter {version} for {}", caller.service()))
         });
+
     let service = Service::new("greeter")
         .http(routes)
         .time_limit(STEP_TIMEOUT);

@@ -39,10 +39,12 @@ pub(super) async fn envoy_and_catena_app_enforce_the_same_rules(chain: &mut Chai
             connections.push((caller, service, connection));
         }
     }
+
     publish(chain, "mesh", RULES).await?;
     for (_, _, connection) in &mut connections {
         connection.wait_for("GET /admin/keys", 403).await?;
     }
+
     for (caller, line, is_allowed) in [
         ("web", "GET /items/1?next=/admin/keys", true),
         ("web", "GET /admin/users/7", true),
@@ -70,8 +72,10 @@ pub(super) async fn envoy_and_catena_app_enforce_the_same_rules(chain: &mut Chai
             );
         }
     }
+
     let (_, _, to_envoy) = &mut connections[2];
     assert_eq!(to_envoy.status("GET / x_forwarded-client_cert").await?, 200);
+
     let of_envoy = http_get(&shop.admin, "/stats?filter=rbac.shadow_denied")
         .await?
         .body;
@@ -79,12 +83,14 @@ pub(super) async fn envoy_and_catena_app_enforce_the_same_rules(chain: &mut Chai
         of_envoy.contains("shadow_denied") && !of_envoy.contains(": 0"),
         "{of_envoy}"
     );
+
     let of_app = greeter.metrics().render()?;
     ensure!(of_app.contains(r#"catena_mesh_denied_total{caller="ops",mode="dry-run"}"#));
     assert_eq!(
         chain.ctl("mesh check ops shop delete /items/1").await?,
         ["allowed, but the dry run denies it"]
     );
+
     let denied = chain
         .catena("ctl mesh check web shop POST /items/1")
         .await?

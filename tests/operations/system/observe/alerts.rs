@@ -119,6 +119,7 @@ async fn dead_service_alerts_until_it_is_back(chain: &mut Chain) -> Result<()> {
     chain.wait_until_ready().await?;
     chain.gateway.add_product("tea", 10).await?;
     publish_objectives(chain).await?;
+
     let address = &alertmanager.api.address;
     chain.set("collector-alertmanager", &format!("http://{address}"));
     chain.set("collector-webhook", &url);
@@ -126,6 +127,7 @@ async fn dead_service_alerts_until_it_is_back(chain: &mut Chain) -> Result<()> {
     chain.set("collector-database", &chain.sqlite("collector"));
     chain.set("collector-resolution", "100ms");
     chain.add("collector", &["collector"])?;
+
     let gateway = chain.gateway.clone();
     let load = async {
         loop {

@@ -46,6 +46,7 @@ pub(crate) async fn wait_for_status(
             .await
             .ok()?
             .ok();
+
         let output = last.as_ref().filter(|it| it.code == code)?;
         let status: Value = serde_json::from_str(&output.stdout).ok()?;
         let words = |it: &Value| format!("{} {} {}", it["state"], it["check"], it["subject"]);
@@ -57,6 +58,7 @@ pub(crate) async fn wait_for_status(
         let has = |start: &&str| checks.iter().any(|it| it.starts_with(start));
         wanted.iter().all(has).then_some(checks)
     });
+
     let found = found.await;
     found.with_context(|| format!("{last:?}"))
 }
@@ -89,6 +91,7 @@ fn init_cluster(dir: &str) -> Result<()> {
     Tool::new(catena_binary())
         .run(&["cluster", "init", hosts, "--dir", dir])?
         .ok()?;
+
     let ports = [2379, 2380].map(|port| (format!(":{port}"), format!("\0{}", free_port())));
     let machines = (1..=3).map(|number| format!("machines/127.0.0.{number}/catena.toml"));
     for file in machines.chain(["admin/env".to_owned()]) {
@@ -227,6 +230,7 @@ async fn start_manager() -> Result<(Arc<Mutex<Manager>>, String)> {
         created.lock().silences.push(silence);
         Json(json!({ "silenceID": id }))
     };
+
     let remove = async move |Path(id): Path<String>| {
         let mut manager = deleted.lock();
         manager.deletions += 1;
@@ -236,6 +240,7 @@ async fn start_manager() -> Result<(Arc<Mutex<Manager>>, String)> {
         manager.silences.retain(|it| it["id"] != id);
         StatusCode::OK
     };
+
     let routes = Router::new()
         .route("/api/v2/silences", get(list).post(create))
         .route("/api/v2/silence/{id}", delete(remove));
@@ -252,6 +257,7 @@ async fn each_alertmanager_has_our_silences_after_errors_and_restarts(
     let foreign =
         json!({"id": "a", "comment": "Catena silence 1. ", "endsAt": "2000-01-01T00:00:00Z"});
     second.lock().silences.push(foreign);
+
     let counts = async |wanted: [usize; 2]| {
         let current = || [&first, &second].map(|it| it.lock().silences.len());
         poll(&format!("there are {wanted:?} silences"), async || {
@@ -259,6 +265,7 @@ async fn each_alertmanager_has_our_silences_after_errors_and_restarts(
         })
         .await
     };
+
     // Nothing listens at the first URL.
     let urls = format!("http://127.0.0.1:{},{first_url},{second_url}", free_port());
     chain.set("collector-alertmanager", &urls);

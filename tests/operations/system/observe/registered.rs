@@ -39,12 +39,14 @@ impl Shop {
             let parent = parent.and_then(|it| it.to_str().ok()).unwrap_or("");
             seen.send_modify(|all| all.push((request.uri().path().to_owned(), parent.to_owned())));
         });
+
         let register = Tool::new(framework::catena_binary())
             .env("CATENA_ENDPOINTS", &chain.store.endpoints())
             .env("OTEL_RESOURCE_ATTRIBUTES", "team=tea");
         let flags = format!(
             "register shop --url=http://{address} --id=one --service-version=1,5 --health=/up --drain-delay=1ms -- sh -c"
         );
+
         let command = "env; echo printed; exec sleep 600";
         Ok(Self {
             address: address.to_string(),

@@ -47,6 +47,7 @@ async fn shows_the_edges_of_an_order(chain: &mut Chain, address: &str) -> Result
     chain.start_separately(&[]).await?;
     chain.gateway.add_product("tea", 1000).await?;
     chain.gateway.deposit("ann", 1000 * PRICE).await?;
+
     let (mut found, mut orders) = (Vec::new(), 0);
     let shown = poll("SkyWalking has the edges", async || {
         orders += 1;
@@ -80,6 +81,7 @@ async fn edges(address: &str) -> Option<Vec<(String, String)>> {
         &json!({"query": query}).to_string(),
     )
     .await;
+
     let answer: Value = serde_json::from_str(&response.ok()?.body).ok()?;
     let topology = answer["data"].get("getGlobalTopology")?;
     let name = |id: &Value| {
@@ -93,6 +95,7 @@ async fn edges(address: &str) -> Option<Vec<(String, String)>> {
             text(&node["name"])
         ))
     };
+
     let calls = items(&topology["calls"]).iter();
     calls
         .map(|call| name(&call["source"]).zip(name(&call["target"])))
@@ -106,6 +109,7 @@ fn start(jars: &std::path::Path, dir: &str, port: u16) -> Result<RunningTool> {
         .replace("GRPC_PORT", &free_port().to_string());
     fs::create_dir_all(dir)?;
     fs::write(format!("{dir}/application.yml"), settings)?;
+
     let classes = format!("{dir}:{}:{}/*", source.display(), jars.display());
     Tool::new("env".into()).env("TZ", "UTC").spawn(&[
         "-C",

@@ -31,6 +31,7 @@ async fn another_collector_gets_the_same_traces(chain: &mut Chain) -> Result<()>
     let mut second = Chain::new(framework::Target::Catena).await?;
     start_collector(&mut second)?;
     second.ctl("trace ls").await?;
+
     let [grpc, http] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
     let _rotel = rotel.spawn(&[
         "start".to_owned(),
@@ -42,6 +43,7 @@ async fn another_collector_gets_the_same_traces(chain: &mut Chain) -> Result<()>
         ),
         "--otlp-exporter-protocol=grpc".to_owned(),
     ])?;
+
     start_collector(chain)?;
     for (service, address, protocol, compression) in [
         ("gateway", &grpc, "grpc", "none"),
@@ -57,8 +59,10 @@ async fn another_collector_gets_the_same_traces(chain: &mut Chain) -> Result<()>
         ];
         chain.add(service, &[service])?;
     }
+
     chain.wait_until_ready().await?;
     open_shop(chain, "ann").await?;
+
     let order = chain.gateway.place("ann", "a", 1).await?;
     let spans = [
         "gateway POST",
@@ -66,6 +70,7 @@ async fn another_collector_gets_the_same_traces(chain: &mut Chain) -> Result<()>
         "catena-payment process",
         "catena-notification process",
     ];
+
     let trace = trace_of_order(chain, &order, &spans).await?;
     let has_all = |lines: &[String]| {
         trace
@@ -94,6 +99,7 @@ async fn a_python_service_appears_in_the_trace_of_an_order(chain: &mut Chain) ->
         &format!("whsec_{}", "abcd".repeat(8)),
     );
     start_collector(chain)?;
+
     let service = service
         .env(
             "OTEL_EXPORTER_OTLP_ENDPOINT",
@@ -102,12 +108,14 @@ async fn a_python_service_appears_in_the_trace_of_an_order(chain: &mut Chain) ->
         .env("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip")
         .env("OTEL_BSP_SCHEDULE_DELAY", "100")
         .spawn(&[&port, &chain.gateway.address])?;
+
     chain.start_together().await?;
     open_shop(chain, "ann").await?;
     poll("the service listens", async || {
         service.output().contains("listening").then_some(())
     })
     .await?;
+
     let order = chain.gateway.place("ann", "a", 1).await?;
     let spans = [
         "gateway POST /orders",
@@ -116,6 +124,7 @@ async fn a_python_service_appears_in_the_trace_of_an_order(chain: &mut Chain) ->
         "stock-check GET",
         "gateway GET /products",
     ];
+
     let trace = trace_of_order(chain, &order, &spans).await?;
     let hook = trace.rows.iter().find(|row| row.name == "POST /hook");
     let hook = hook.map_or("", |row| &row.id);
@@ -126,6 +135,7 @@ async fn a_python_service_appears_in_the_trace_of_an_order(chain: &mut Chain) ->
         details.contains(&"http.request.header.webhook-signature=(hidden)".to_owned()),
         "{details:?}"
     );
+
     let edges = [
         ("catena-notification", "mailer"),
         ("mailer", "postgresql:mail"),

@@ -38,6 +38,7 @@ pub(crate) fn start_collector(chain: &mut Chain) -> Result<()> {
 pub(crate) async fn open_shop(chain: &Chain, user: &str) -> Result<()> {
     chain.gateway.add_product("tea", 1000).await?;
     chain.gateway.deposit(user, 1000 * PRICE).await?;
+
     for (service, path) in [
         ("order", "/orders"),
         ("inventory", "/products"),
@@ -266,8 +267,10 @@ async fn a_collector_that_hangs_fails_no_request(chain: &mut Chain) -> Result<()
     chain.start_together().await?;
     open_shop(chain, "ann").await?;
     chain.process("collector")?.signal(Signal::STOP)?;
+
     let order = chain.gateway.place("ann", "a", 1).await?;
     assert_eq!(chain.gateway.result("ann", &order).await?, "CONFIRMED");
+
     poll("spans are dropped", async || {
         assert_eq!(chain.gateway.get("/products").await.ok()?.status, 200);
         let metrics = http_get(&chain.gateway.address, "/metrics")
@@ -291,6 +294,7 @@ async fn a_damaged_file_stops_no_other_service(chain: &mut Chain) -> Result<()> 
         (error.contains("traces.db") && error.contains("delete the file")).then_some(())
     })
     .await?;
+
     let body = json!({"resourceSpans": []}).to_string();
     let refused = http_request(
         chain.address("all", "collector"),
@@ -311,6 +315,7 @@ async fn a_search_finds_the_traces_of_collectors_on_all_machines(chain: &mut Cha
         let listen = format!("--collector-listen={address}");
         let database = format!("--collector-database={}", chain.sqlite(&name));
         chain.add_with(&name, &[], &["collector", &listen, &database])?;
+
         let now = UNIX_EPOCH.elapsed()?.as_nanos().to_string();
         let span = json!({"traceId": id, "spanId": &id[16..], "name": "work", "startTimeUnixNano": now, "endTimeUnixNano": now});
         let service = json!({"key": "service.name", "value": {"stringValue": "shop"}});
@@ -322,6 +327,7 @@ async fn a_search_finds_the_traces_of_collectors_on_all_machines(chain: &mut Cha
         .await?;
         ids.insert(0, id);
     }
+
     let listed = |lines: &[String]| {
         Vec::from_iter(
             lines
@@ -330,9 +336,11 @@ async fn a_search_finds_the_traces_of_collectors_on_all_machines(chain: &mut Cha
                 .filter_map(|it| Some(it.get(..32)?.to_owned())),
         )
     };
+
     chain
         .ctl_until("trace ls --service shop", |lines| listed(lines) == ids)
         .await?;
+
     for (at, id) in ids.iter().enumerate() {
         trace_with(chain, id, &["shop work"]).await?;
         let next_page = format!("trace ls --service shop --after {id}");
@@ -340,6 +348,7 @@ async fn a_search_finds_the_traces_of_collectors_on_all_machines(chain: &mut Cha
             .ctl_until(&next_page, |lines| listed(lines) == ids[at + 1..])
             .await?;
     }
+
     let search = async |traces: usize, warning: &str| {
         poll(
             &format!("{traces} traces and the warning {warning:?}"),
@@ -352,6 +361,7 @@ async fn a_search_finds_the_traces_of_collectors_on_all_machines(chain: &mut Cha
         )
         .await
     };
+
     search(3, "").await?;
     chain.process("collector-2")?.signal(Signal::TERM)?;
     search(2, "is missing: it is not running").await?;

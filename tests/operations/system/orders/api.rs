@@ -60,14 +60,17 @@ async fn invalid_order_gets_all_failing_fields(chain: &mut Chain) -> Result<()> 
     ]});
     let refused = shop.call("POST", "/orders", "", order).await?;
     assert_eq!(refused.error(), "400 VALIDATION_FAILED");
+
     let mut fields = column(items(&refused.body["details"]), "field");
     fields.sort_unstable();
     assert_eq!(
         fields.join(" "),
         "Idempotency-Key items[0].quantity items[1].quantity items[1].sku items[2].sku items[3].sku"
     );
+
     let empty = shop.call("POST", "/orders", "a", json!({})).await?;
     assert_eq!(column(items(&empty.body["details"]), "field"), ["items"]);
+
     for (path, expected) in [
         ("/orders/x", "400 VALIDATION_FAILED"),
         ("/orders/99999999999999999999", "400 VALIDATION_FAILED"),
@@ -89,6 +92,7 @@ async fn a_request_acts_for_the_user_that_it_names(chain: &mut Chain) -> Result<
     let placed = shop.call("POST", "/orders?user=ann", "a", json!({"items": tea}));
     let placed = placed.await?.data(202)?;
     assert_eq!(placed["user"], "ann");
+
     shop.place("", "a", 1).await?;
     let ann = json!({"user": "ann"});
     for (method, path, status) in [
@@ -99,6 +103,7 @@ async fn a_request_acts_for_the_user_that_it_names(chain: &mut Chain) -> Result<
         let order = shop.call(method, path, "", ann.clone()).await?;
         assert_eq!(order.data(status)?["id"], placed["id"], "{path}");
     }
+
     for (path, body) in [
         ("/orders?user=bob", json!({"user": "ann", "items": tea})),
         ("/orders?user=bob&user=ann", json!({"items": tea})),
@@ -124,12 +129,16 @@ async fn orders_are_listed_in_pages(chain: &mut Chain) -> Result<()> {
         ids.insert(0, shop.place("", key, 1).await?);
     }
     shop.place("ann", "a", 1).await?;
+
     let first = shop.get("/orders?limit=2").await?.data(200)?;
     assert_eq!(column(items(&first["orders"]), "id"), ids[..2]);
+
     let all = shop.get_all("/orders?limit=2", "orders").await?;
     assert_eq!(column(&all, "id"), ids);
+
     let full = shop.get("/orders?limit=5").await?.data(200)?;
     assert_eq!(full["nextCursor"], "");
+
     let description = shop.get("/openapi.json").await?.body;
     let parameters = description["paths"]["/orders"]["get"]["parameters"].to_string();
     assert!(parameters.contains("`nextCursor` of the previous page"));
@@ -156,6 +165,7 @@ async fn streams_report_states_and_results(chain: &mut Chain) -> Result<()> {
             orders.push(order);
         }
         assert_eq!(column(&orders, "state").join(" "), expected);
+
         let notification = notifications.next().await?.context("the stream ended")?;
         let fields = ["orderId", "state", "reason"].map(|field| text(&notification[field]));
         assert_eq!(
@@ -164,8 +174,10 @@ async fn streams_report_states_and_results(chain: &mut Chain) -> Result<()> {
         );
         received.push(notification);
     }
+
     let listed = shop.get_all("/notifications?limit=2", "notifications");
     assert_eq!(listed.await?, received);
+
     let resumed = format!("/notifications/events?after={}", text(&received[1]["id"]));
     let mut again = shop
         .resume("/notifications/events?after=0", &notifications.last_id)

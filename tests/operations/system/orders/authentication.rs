@@ -226,6 +226,7 @@ async fn internal_methods_need_the_key_of_the_chain(chain: &mut Chain) -> Result
         report,
         ["compared orders: 0, findings: 0, need manual repair: 0"]
     );
+
     let admin = &chain.gateway;
     for key in [None, Some("wrong")] {
         let mut orders = OrderOperationsClient::new(connect(chain.address("all", "order")).await?);
@@ -241,6 +242,7 @@ async fn internal_methods_need_the_key_of_the_chain(chain: &mut Chain) -> Result
             code(orders.reconcile(reconcile).await),
             code(orders.move_buckets(move_buckets).await),
         ];
+
         for service in ["inventory", "payment"] {
             let mut ledger = LedgerClient::new(connect(chain.address("all", service)).await?);
             let list = request(ListEntriesRequest::default(), admin, key)?;

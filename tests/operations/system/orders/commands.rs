@@ -82,6 +82,7 @@ async fn an_instance_that_lacks_a_shard_is_not_ready(chain: &mut Chain) -> Resul
 async fn partitions_are_added_under_load(chain: &mut Chain) -> Result<()> {
     chain.set("queue-partitions", "2");
     chain.start_together().await?;
+
     let load = Load::prepare(&chain.gateway).await?;
     load.during(async {
         assert!(has(&chain.ctl("queue topics").await?, "order-replies 2 "));
@@ -92,8 +93,10 @@ async fn partitions_are_added_under_load(chain: &mut Chain) -> Result<()> {
     .await?;
     load.verify(chain).await?;
     assert!(has(&chain.ctl("queue topics").await?, "order-replies 5 "));
+
     let message = refusal(chain, "queue partitions order-replies 3").await?;
     assert!(message.contains("partitions"), "{message}");
+
     let is_idle = |lines: &[String]| lines[1..].iter().all(|line| line.ends_with(" 0 0"));
     assert_eq!(chain.ctl_until("queue lag", is_idle).await?.len(), 5);
     Ok(())
@@ -234,6 +237,7 @@ async fn demo_shows_each_kind_of_result(chain: &mut Chain) -> Result<()> {
     ] {
         assert!(printed.contains(expected), "{printed}");
     }
+
     assert_eq!(printed.matches("PENDING > ").count(), 10, "{printed}");
     assert_eq!(chain.ctl("order ls").await?.len(), 11);
     assert_eq!(chain.ctl("order ls --limit 3").await?.len(), 4);

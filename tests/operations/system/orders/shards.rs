@@ -33,9 +33,11 @@ async fn start(chain: &mut Chain) -> Result<String> {
     chain.add("order", &["order"])?;
     chain.wait_until_ready().await?;
     chain.gateway.add_product("tea", 1000).await?;
+
     for user in ["ann", "bob"] {
         chain.gateway.deposit(user, 1000 * PRICE).await?;
     }
+
     chain
         .ctl(&format!(
             "order move {} --to 2",
@@ -87,15 +89,18 @@ async fn a_blocked_shard_refuses_only_its_users(chain: &mut Chain) -> Result<()>
             rows.ok()?.is_empty().then_some(())
         };
         poll("the outbox is sent", is_sent).await?;
+
         let lock = database.begin().await?;
         wait_for_state(chain, shard, "(blocked)").await?;
         drop(inventory);
+
         // So many failures would open the circuit breaker.
         let requests = (0..50).map(|_| place_once(chain, blocked));
         for response in try_join_all(requests).await? {
             assert_eq!(response.error(), "503 DB_BUSY");
         }
         buy(chain, other, "meanwhile").await?;
+
         let order = chain
             .gateway
             .get(&format!("/orders/{open}?user={blocked}"))
@@ -168,6 +173,7 @@ async fn a_copy_or_an_empty_database_is_refused_beside_the_shard(chain: &mut Cha
     original
         .execute("VACUUM INTO ?", values![chain.path("copy.db")])
         .await?;
+
     let mut refusal = String::new();
     for (name, expected) in [
         ("empty", "that this instance lacks"),
@@ -184,8 +190,10 @@ async fn a_copy_or_an_empty_database_is_refused_beside_the_shard(chain: &mut Cha
         })
         .await?;
     }
+
     chain.kill("empty")?;
     chain.kill("order")?;
+
     let command = refusal
         .split('`')
         .find_map(|part| part.strip_prefix("catena ctl "));

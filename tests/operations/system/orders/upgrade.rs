@@ -50,6 +50,7 @@ async fn backup_of_0_5_0_is_restored(chain: &mut Chain) -> Result<()> {
 async fn restore_backup(chain: &mut Chain, commit: &str) -> Result<()> {
     unpack(chain, commit, &["backup.tar.gz", "time"])?;
     chain.store.members[0].wipe()?;
+
     let mut args = vec![
         "backup".to_owned(),
         "restore".to_owned(),
@@ -61,6 +62,7 @@ async fn restore_backup(chain: &mut Chain, commit: &str) -> Result<()> {
         format!("--state-dir={}", chain.path("")),
         format!("--queue-url={}", chain.sqlite("queue")),
     ];
+
     for service in SERVICES.into_iter().chain(["user"]) {
         args.push(service.to_owned());
         args.push(format!("--{service}-database={}", chain.sqlite(service)));

@@ -52,6 +52,7 @@ impl Failure {
                 .collect(),
             Self::KilledGateway => return world.take("gateway", host).map(drop),
         };
+
         lines
             .iter()
             .try_for_each(|it| world.network.run(it).map(drop))
@@ -156,6 +157,7 @@ pub(super) async fn twenty_failures(world: &mut World) -> Result<()> {
         seed.hash(&mut hasher);
         hasher.finish() % count
     };
+
     let (mut writer, mut worst) = (1, (Duration::ZERO, Duration::ZERO));
     for round in 1..=20 {
         let host = [writer, HOSTS[random(3) as usize]][random(2) as usize];
@@ -165,12 +167,15 @@ pub(super) async fn twenty_failures(world: &mut World) -> Result<()> {
             Failure::Loss(50 + random(41)),
             Failure::KilledGateway,
         ];
+
         // Each kind occurs five times.
         let failure = failures[round % failures.len()];
         world.put_plan(writer, host).await?;
         world.wait_until_healthy(host).await?;
+
         // The failure begins at any point of the cycles of probes and of the TTL.
         sleep(Duration::from_millis(random(5000))).await;
+
         let (dns, client) = fail(world, failure, host).await?;
         println!(
             "{round:2}: {failure:?} of r{host}, writer r{writer}: DNS {dns:.1?}, client {client:.1?}"
@@ -180,6 +185,7 @@ pub(super) async fn twenty_failures(world: &mut World) -> Result<()> {
         writer = world.wait_until_healthy(host).await?;
         world.traffic.handovers()?;
     }
+
     let pauses = world.traffic.handovers()?;
     println!("worst: DNS {:.1?}, client {:.1?}", worst.0, worst.1);
     println!(

@@ -42,6 +42,7 @@ impl Traffic {
                 "/v1/orders",
                 get(async move || host.to_string()).post(record),
             );
+
             network.spawn_task(&host.to_string(), async move {
                 tokio::spawn(async move {
                     loop {
@@ -60,6 +61,7 @@ impl Traffic {
     pub(super) fn handovers(&self) -> Result<Vec<Duration>> {
         let mut writes = self.0.lock().clone();
         writes.sort_unstable();
+
         let mut pauses = Vec::new();
         for pair in writes.windows(2).filter(|it| it[0].1 != it[1].1) {
             let pause = pair[1].0 - pair[0].0;

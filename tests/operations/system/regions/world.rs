@@ -60,12 +60,14 @@ impl World {
         }
         self.put(1, "gateway", ROUTES).await?;
         self.put_plan(1, 1).await?;
+
         for role in ["gateway", "region"] {
             HOSTS
                 .into_iter()
                 .try_for_each(|host| self.spawn(role, host))?;
         }
         self.traffic.start(&self.network)?;
+
         let servers = HOSTS.map(address).join("; ");
         let settings = format!(
             r#"options {{ directory "{}"; pid-file none; session-keyfile none; listen-on {{ 127.0.0.1; }}; listen-on-v6 {{ none; }};
@@ -74,6 +76,7 @@ impl World {
                zone "{NAME}" {{ type static-stub; server-addresses {{ {servers}; }}; }};"#,
             self.path("")
         );
+
         self.spawn_beside_client(
             "named",
             &Tool::new("named".into()),
@@ -98,6 +101,7 @@ impl World {
                 Vec::from_iter(cluster.iter().map(peer)).join(",")
             )
         };
+
         let run = format!(
             "run {role} --insecure --endpoints {} --{role}-global-endpoints {GLOBAL}",
             store(host)
@@ -116,6 +120,7 @@ impl World {
                 "{run} --region-name r{host} --region-dns-listen {ip}:53 --region-listen {ip}:8081"
             ),
         };
+
         let line = format!("{} {arguments}", framework::catena_binary().display());
         let process = self.network.spawn(host, &line)?;
         self.processes.insert((role, host), process);
@@ -207,6 +212,7 @@ impl World {
         };
         self.regions(GLOBAL, |rows| rows.iter().all(is_healthy))
             .await?;
+
         let mut writer = None;
         for host in HOSTS {
             poll("each DNS server has the plan", async || {
@@ -220,6 +226,7 @@ impl World {
                 .await?,
             );
         }
+
         poll("the resolver has the home", async || {
             (dig("@127.0.0.1").await == address(home)).then_some(())
         })

@@ -45,6 +45,7 @@ impl Kubernetes {
         fs::write(&certificate, generated.cert.pem())?;
         fs::write(&key, generated.signing_key.serialize_pem())?;
         fs::write(&tokens, format!("{TOKEN},admin,1,system:masters\n"))?;
+
         let flags = format!(
             "--etcd-servers={} --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --secure-port={port} \
              --endpoint-reconciler-type=none --tls-cert-file={certificate} --tls-private-key-file={key} \
@@ -54,12 +55,14 @@ impl Kubernetes {
         );
         let server = Tool::new(programs.join("kube-apiserver"))
             .spawn(&Vec::from_iter(flags.split_whitespace()))?;
+
         let curl = Tool::new("curl".into())
             .leading_arg("--fail-with-body")
             .default_flag("--noproxy", "*");
         let curl = curl
             .default_flag("--cacert", &certificate)
             .default_flag("--oauth2-bearer", TOKEN);
+
         let url = format!("https://127.0.0.1:{port}");
         let kubernetes = Self {
             curl,
@@ -81,6 +84,7 @@ impl Kubernetes {
             "users": [{"name": "test", "user": {"token": TOKEN}}],
         });
         fs::write(chain.path("kubeconfig"), config.to_string())?;
+
         self.running.push(
             Tool::new(self.programs.join("kube-controller-manager")).spawn(&[
                 &format!("--kubeconfig={}", chain.path("kubeconfig")),
@@ -125,6 +129,7 @@ impl Kubernetes {
         let path = format!(
             "/{root}/{version}{namespace}/{resource}/{name}?fieldManager=test&fieldValidation=Strict"
         );
+
         let kind = "content-type: application/apply-patch+yaml";
         let options = [
             "--include",
@@ -137,6 +142,7 @@ impl Kubernetes {
             "--data-binary",
             &object.to_string(),
         ];
+
         let response = self.curl(&path, &options).await?;
         ensure!(
             !response.to_lowercase().contains("\nwarning:"),
@@ -215,6 +221,7 @@ fn run_pod(
             tool = tool.env(text(&variable["name"]), webhook);
         }
     }
+
     let args = arguments(chain, container).replace("0.0.0.0:", "127.0.0.1:");
     let args = args.replace("127.0.0.1:8080", &format!("127.0.0.1:{port}"));
     let mut args = Vec::from_iter(args.split(' ').filter(|it| !it.starts_with("--endpoints")));
@@ -376,6 +383,7 @@ async fn compare(kubernetes: &Kubernetes, lag: &Cell<Option<f64>>) -> Result<()>
     ] {
         let messages = messages.map(f64::from);
         lag.set(messages);
+
         let samples = |metric| {
             let total = if metric == Metric::QueueLag {
                 messages.map(|it| it.min(500.0))
@@ -384,8 +392,10 @@ async fn compare(kubernetes: &Kubernetes, lag: &Cell<Option<f64>>) -> Result<()>
             };
             vec![total.map(|it| it / f64::from(count)); count as usize]
         };
+
         count = Decider::default().decide(&policy, 0, count, &samples).to;
         ensure!(count == expected, "{messages:?}: {count}");
+
         let has_decided = |autoscaler: &Value| {
             let status = &autoscaler["status"];
             let Some(messages) = messages else {
@@ -398,6 +408,7 @@ async fn compare(kubernetes: &Kubernetes, lag: &Cell<Option<f64>>) -> Result<()>
             (average * f64::from(count) - messages.min(500.0)).abs() < 1.0
                 && status["desiredReplicas"] == count
         };
+
         kubernetes.get_until(AUTOSCALER, has_decided).await?;
         kubernetes
             .get_until(DEPLOYMENT, |it| {

@@ -181,6 +181,7 @@ pub(super) async fn instance_that_is_never_up_is_replaced(chain: &mut Chain) -> 
         format!("deaf: {{command: [sh, -c, 'echo >> {starts}; exec sleep 600']}}"),
     )?;
     publish(chain, "deaf: {min: 1, max: 1}").await?;
+
     let flags = [
         INTERVAL,
         "--scaler-start-timeout=2s",

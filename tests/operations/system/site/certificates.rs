@@ -107,12 +107,14 @@ async fn clients_get_the_certificate_of_their_host(chain: &mut Chain) -> Result<
             format!("--gateway-tls-key={path}.key"),
         ]);
     }
+
     chain.set("gateway-redirect-listen", &plain);
     chain.add_with(
         "gateway",
         &["gateway"],
         &Vec::from_iter(flags.iter().map(String::as_str)),
     )?;
+
     let address = &chain.gateway.address;
     for (name, host) in [
         ("default", "127.0.0.1"),
@@ -125,11 +127,13 @@ async fn clients_get_the_certificate_of_their_host(chain: &mut Chain) -> Result<
         );
         curl_until(&request, "pong").await?;
     }
+
     curl_until(
         &format!("{plain}/a?b"),
         &format!("location: https://{address}/a?b"),
     )
     .await?;
+
     let response = curl(&format!("-d x -H host:shop.test {plain}/metrics"))?;
     ensure!(
         response.contains(" 308") && response.contains("location: https://shop.test/metrics"),

@@ -46,6 +46,7 @@ impl Pebble {
         );
         let _dns = program("pebble-challtestsrv")?.spawn(&Vec::from_iter(flags.split(' ')))?;
         self_signed(&dir.join("pebble"), host)?;
+
         let settings = json!({"pebble": {
             "listenAddress": listen, "managementListenAddress": management, "httpPort": options.challenge_port,
             "certificate": dir.join("pebble.pem"), "privateKey": dir.join("pebble.key"),
@@ -53,10 +54,12 @@ impl Pebble {
         }});
         let file = dir.join("pebble.json").display().to_string();
         fs::write(&file, settings.to_string())?;
+
         let pebble = program("pebble")?
             .env("PEBBLE_VA_NOSLEEP", "1")
             .env("PEBBLE_WFE_NONCEREJECT", "0");
         let process = pebble.spawn(&["-config", &file, "-dnsserver", &dns])?;
+
         let root = curl_until(&format!("-k https://{management}/roots/0"), "BEGIN").await?;
         fs::write(dir.join("root.pem"), root)?;
         curl_until(&dns_management, "HTTP/").await?;

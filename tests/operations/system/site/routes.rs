@@ -61,6 +61,7 @@ async fn only_the_offered_services_have_routes_and_names(chain: &mut Chain) -> R
         "{ path: /products, methods: [POST], status: 201 }",
     )
     .await?;
+
     check(
         chain,
         &[
@@ -75,15 +76,18 @@ async fn only_the_offered_services_have_routes_and_names(chain: &mut Chain) -> R
             ),
         ],
     )?;
+
     poll("the name is free", async || {
         chain.catena(&put).await.ok()?.ok().ok()
     })
     .await?;
+
     let routes = chain.catena("routes").await?.ok()?;
     ensure!(
         routes.contains("/products/") && !routes.contains(" /users") && !routes.contains("/orders"),
         "{routes}"
     );
+
     let page = curl_until(
         &format!("{}/console/orders", chain.address("console", "console")),
         "1 404",
@@ -115,6 +119,7 @@ async fn no_spelling_avoids_a_guard(chain: &mut Chain) -> Result<()> {
     );
     fs::create_dir(chain.path("www"))?;
     chain.set("gateway-folders", &chain.path("www"));
+
     let routes = format!(
         "{{ path: /**, {url}, request-headers: {{ set: {{ x-role: guest }} }} }},
          {{ path: /admin/**, {url}, allow: 127.0.1.0/24, deny: [127.0.1.9] }},
@@ -124,6 +129,7 @@ async fn no_spelling_avoids_a_guard(chain: &mut Chain) -> Result<()> {
          {{ path: /routes.yaml, folder: '{dir}' }},
          {{ path: /assets/**, folder: '{dir}www', response-headers: {{ set: {{ cache-control: max-age=9, x-a: b }} }} }}"
     );
+
     start(chain, "none", &routes).await?;
     for path in "/admin //admin/a /ADMIN/a /%61dmin /admin%2Fa /admin;x/a".split(' ') {
         check(
@@ -135,6 +141,7 @@ async fn no_spelling_avoids_a_guard(chain: &mut Chain) -> Result<()> {
             ],
         )?;
     }
+
     check(
         chain,
         &[
@@ -224,6 +231,7 @@ async fn the_access_log_has_each_request_without_secrets(chain: &mut Chain) -> R
         format!("http://{}", upstream::start()?),
     );
     chain.set("gateway-access-log", &log);
+
     let instance = format!(r#""instance":"{url}""#);
     for (format, texts) in [
         (
@@ -249,6 +257,7 @@ async fn the_access_log_has_each_request_without_secrets(chain: &mut Chain) -> R
         )
         .await?;
         fs::rename(&log, chain.path("rotated.log"))?;
+
         check(
             chain,
             &[(
@@ -256,6 +265,7 @@ async fn the_access_log_has_each_request_without_secrets(chain: &mut Chain) -> R
                 &["1 200"],
             )],
         )?;
+
         let complete = async || {
             fs::read_to_string(&log)
                 .ok()
@@ -284,8 +294,10 @@ async fn streams_of_a_frozen_instance_end(chain: &mut Chain) -> Result<()> {
         "{ path: '/{name}', host: web.test, service: web }",
     )
     .await?;
+
     let gateway = &chain.gateway.address;
     curl_until(&format!("-H host:web.test {gateway}/a"), "GET /a").await?;
+
     let open = |path: &str, host: &str| -> Result<_> {
         let mut stream = TcpStream::connect(gateway)?;
         stream.set_read_timeout(Some(STEP_TIMEOUT))?;
@@ -299,6 +311,7 @@ async fn streams_of_a_frozen_instance_end(chain: &mut Chain) -> Result<()> {
         ensure!(!head.starts_with("HTTP/1.1 5"), "{head}");
         Ok(reader)
     };
+
     let chat = poll("the chat opens", async || open("/chat", "localhost").ok()).await?;
     let try_again = 1013_u16.to_be_bytes();
     let streams = [
@@ -308,6 +321,7 @@ async fn streams_of_a_frozen_instance_end(chain: &mut Chain) -> Result<()> {
     ];
     chain.process("chat")?.signal(Signal::STOP)?;
     etcdctl(chain, &format!("del {key}")).await?;
+
     for (mut stream, expected) in streams {
         let mut rest = Vec::new();
         stream.read_to_end(&mut rest)?;

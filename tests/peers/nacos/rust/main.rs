@@ -31,6 +31,7 @@ async fn execute(
     let mut words = line.splitn(4, ' ');
     let [command, group, name, content] =
         [(); 4].map(|()| words.next().unwrap_or_default().to_owned());
+
     let done = |()| "true".to_owned();
     Ok(match command.as_str() {
         "get" => match config.get_config(name, group).await {
@@ -94,10 +95,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .enable_auth_plugin_http()
         .build()
         .await?;
+
     let naming = NamingServiceBuilder::new(settings)
         .enable_auth_plugin_http()
         .build()
         .await?;
+
     // Only programs of this kind call it, so it needs no HTTP.
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let own = ServiceInstance {
@@ -105,11 +108,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         port: listener.local_addr()?.port().into(),
         ..ServiceInstance::default()
     };
+
     std::thread::spawn(move || {
         listener
             .incoming()
             .try_for_each(|stream| stream?.write_all(b"rust"))
     });
+
     for line in stdin().lines() {
         match execute(&config, &naming, own.clone(), &line?).await {
             Ok(result) => println!("> {result}"),

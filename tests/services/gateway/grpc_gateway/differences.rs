@@ -72,6 +72,7 @@ async fn examples_have_the_documented_outcome_only_in_catena() {
     let Some(gateways) = Gateways::start().await else {
         return;
     };
+
     let mut failures = Vec::new();
     for (name, request, status, part) in examples() {
         let (ours, theirs) = gateways.send(&request).await;
@@ -111,6 +112,7 @@ async fn errors_have_the_details_and_the_metadata_of_the_service() {
     let Some(gateways) = Gateways::start().await else {
         return;
     };
+
     let url = |name: &str| format!("type.googleapis.com/{name}");
     let details = json!([
         {"@type": url("google.rpc.ErrorInfo"), "reason": "", "domain": "shop", "metadata": {"id": "7"}},
@@ -120,6 +122,7 @@ async fn errors_have_the_details_and_the_metadata_of_the_service() {
         {"@type": url("google.rpc.RetryInfo"), "retryDelay": "2s"},
         {"@type": url("google.rpc.DebugInfo"), "detail": "secret"},
     ]);
+
     let status = json!({"code": 3, "message": "no such 茶", "details": details});
     let request = Request::new("POST", "/v1/fail").json(status.to_string());
     let request = request

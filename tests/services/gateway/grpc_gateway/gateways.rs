@@ -79,6 +79,7 @@ impl Gateways {
             listen(&program, &["gateway", "127.0.0.1:0", &address.to_string()]).await;
         let catena = TestGateway::start().await;
         let registration = catena.register(Scheme::Grpc, address, ("echo", "")).await;
+
         catena.set_routes(json!([{"path": "/v1/{*rest}", "service": "echo", "grpc": "annotated"}]));
         catena.wait_for("/v1/small/1").await;
         Some(Self {

@@ -9,6 +9,7 @@ async fn clients_cannot_set_reserved_metadata() {
     let Some(gateways) = Gateways::start().await else {
         return;
     };
+
     let names = [
         "grpc-metadata-x-user-id",
         "grpc-metadata-x_user_id",
@@ -26,6 +27,7 @@ async fn clients_cannot_set_reserved_metadata() {
         "grpc-metadata-connection",
         "grpc-metadata-idempotency-key",
     ];
+
     let request = Request::new("GET", "/v1/metadata").header("grpc-metadata-tenant", "7");
     let request = names
         .iter()
@@ -40,6 +42,7 @@ async fn only_programs_and_own_pages_can_write_without_json() {
     let Some(gateways) = Gateways::start().await else {
         return;
     };
+
     for request in [
         Request::new("POST", "/v1/values/a:cancel"),
         Request::new("POST", "/v1/values").body("application/x-www-form-urlencoded", ""),
@@ -63,6 +66,7 @@ async fn requests_that_cannot_arrive_whole_are_refused() {
     let Some(gateways) = Gateways::start().await else {
         return;
     };
+
     let upload = |content_type| Request::new("POST", "/v1/upload").body(content_type, "a");
     let leaves = (0..100).map(|index| (index.to_string(), json!(0)));
     let long_paths = json!({"object": {"k".repeat(20_000): serde_json::Map::from_iter(leaves)}});
@@ -75,6 +79,7 @@ async fn requests_that_cannot_arrive_whole_are_refused() {
     ] {
         assert_eq!(gateways.send_to_catena(&request).await.status, status);
     }
+
     let grpc = gateways.send_to_catena(&upload("application/grpc")).await;
     assert_eq!(grpc.headers["grpc-status"], "3");
 }

@@ -26,6 +26,7 @@ async fn generated_requests_have_the_same_outcome() {
     let Some(gateways) = Gateways::start().await else {
         return;
     };
+
     let seed = env::var("CATENA_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut generator = Generator::new(seed);
     let (mut mismatches, mut successes) = (Vec::new(), 0);
@@ -37,6 +38,7 @@ async fn generated_requests_have_the_same_outcome() {
             mismatches.push(format!("{request:?}\n    {difference}"));
         }
     }
+
     let count = mismatches.len();
     mismatches.sort_by_key(String::len);
     mismatches.truncate(20);

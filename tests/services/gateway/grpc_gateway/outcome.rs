@@ -40,6 +40,7 @@ pub(super) fn compare(ours: &Response, theirs: &Response) -> Result<(), String> 
     if metadata(ours) != metadata(theirs) {
         return Err(format!("{:?} but {:?}", metadata(ours), metadata(theirs)));
     }
+
     let parse = |response: &Response| json::parse(response.body.as_bytes());
     match (parse(ours), parse(theirs)) {
         (Ok(_), Ok(_)) if ours.status != 200 => Ok(()),

@@ -327,6 +327,7 @@ impl Generator {
             ("google.rpc.ResourceInfo", "owner", Type::Text),
             ("grpc.binarylog.v1.Message", "data", Type::Bytes),
         ]);
+
         format!(
             r#"{{"{field}":{},"@type":"type.googleapis.com/{name}"}}"#,
             self.json(kind, depth + 1)

@@ -115,6 +115,7 @@ async fn the_documented_settings_accept_the_tokens_of_their_providers() {
             provider.issuer
         );
         verifier.apply(&verifier.read(&issuer).await).await;
+
         let identity = verifier.verify(&provider.sign(&case[1], &case[2])).await;
         assert_eq!(
             identity.map(|found| json!(found.scopes())),
@@ -138,6 +139,7 @@ async fn a_published_key_verifies_only_its_algorithms() {
         verify(alg, "rsa").await.unwrap();
     }
     verify("RS256", "padded").await.unwrap();
+
     for (alg, kid, expected) in [
         ("PS256", "rs256", "no known key"),
         ("RS256", "enc", "no known key"),
@@ -161,6 +163,7 @@ async fn configured_keys_sign_with_each_algorithm_and_the_configured_claims() {
         );
         let settings = verifier.read(&issuer).await;
         verifier.apply(&settings).await;
+
         let scopes = ["not admin".to_owned()];
         let token = settings.sign("ann", &scopes, Duration::from_secs(600));
         let identity = verifier.verify(&token.unwrap()).await.unwrap();
@@ -195,6 +198,7 @@ async fn settings_select_the_claims_and_a_refusal_names_the_claim() {
         ["", {"nbf": 1e11}, "nbf is in the future"],
         ["scope-claims: roles", {"roles": [1]}, "roles is neither a string nor a list"],
     ]);
+
     for case in cases.as_array().unwrap() {
         verifier.accept(&provider, case[0].as_str().unwrap()).await;
         let mut claims = json!({"aud": "shop", "sub": "ann"});
@@ -202,6 +206,7 @@ async fn settings_select_the_claims_and_a_refusal_names_the_claim() {
             .as_object_mut()
             .unwrap()
             .extend(case[1].as_object().unwrap().clone());
+
         let token = provider.sign(&json!({"alg": "ES384", "kid": "ec"}), &claims);
         match (verifier.verify(&token).await, case[2].as_str()) {
             (Err(cause), Some(expected)) => {
@@ -223,6 +228,7 @@ async fn keys_are_not_taken_from_the_metadata_of_another_issuer_or_a_loop() {
     let (verifier, mut provider) = (Verifier::start().await, Provider::start("id").await);
     // The metadata is at the same URL, but names the issuer without the slash.
     provider.issuer.push('/');
+
     let token = provider.sign(
         &json!({"alg": "ES384"}),
         &json!({"aud": "shop", "sub": "ann"}),

@@ -74,6 +74,7 @@ impl Provider {
         let mut claims = claims.as_object().unwrap().clone();
         claims.entry("iss").or_insert(json!(self.issuer));
         claims.entry("exp").or_insert(json!(now.as_secs() + 600));
+
         let message = [header, &json!(claims)]
             .map(|part| encode(part.to_string()))
             .join(".");
@@ -90,6 +91,7 @@ impl Provider {
                 return format!("{message}.{}", encode(signature));
             }
         };
+
         let mut signature = vec![0; self.rsa.public().modulus_len()];
         self.rsa
             .sign(encoding, &random, message.as_bytes(), &mut signature)

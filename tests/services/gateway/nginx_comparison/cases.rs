@@ -133,6 +133,7 @@ impl Case {
         let route = pick(rng, &["default", "default", "exact", "prefix", "base"]);
         let method = pick(rng, &METHODS);
         let request = request(rng, method, route, version);
+
         let mut response = response(rng, method);
         if response.line == "302" {
             let own = format!(
@@ -144,6 +145,7 @@ impl Case {
                 pick(rng, &[&own, "https://example.com/a", "../a"]),
             );
         }
+
         Self {
             version,
             is_exact: route == "exact",
@@ -162,11 +164,13 @@ fn request(rng: &mut StdRng, method: &str, route: &str, version: Version) -> Mes
     let mut request = Message::new(&format!("{method} /{route}/{path}{query}"), &[]);
     add_some(rng, &mut request, COMMON_HEADERS, 0.2);
     add_some(rng, &mut request, REQUEST_HEADERS, 0.2);
+
     let accepted = &[("accept-encoding", "br, gzip"), ("te", "trailers")];
     add_some(rng, &mut request, accepted, 0.6);
     if version == Version::Http1 {
         add_some(rng, &mut request, HTTP1_HEADERS, 0.3);
     }
+
     let expects_body = method.starts_with('P');
     if rng.random_bool(if expects_body { 0.9 } else { 0.1 }) {
         add_body(rng, &mut request, true);
@@ -186,6 +190,7 @@ fn response(rng: &mut StdRng, method: &str) -> Message {
     for headers in [COMMON_HEADERS, RESPONSE_HEADERS, HTTP1_HEADERS] {
         add_some(rng, &mut response, headers, 0.2);
     }
+
     if rng.random_bool(0.2) {
         response.add("etag", pick(rng, &["\"7\"", "W/\"7\""]));
     }
@@ -202,6 +207,7 @@ fn add_body(rng: &mut StdRng, message: &mut Message, can_have_chunks: bool) {
     );
     message.add("content-type", media_type);
     add_some(rng, message, PROTECTING_HEADERS, 0.08);
+
     let mut body = vec![0; pick(rng, &BODY_BYTES)];
     rng.fill(&mut body[..]);
     if rng.random_bool(0.4) {
@@ -210,6 +216,7 @@ fn add_body(rng: &mut StdRng, message: &mut Message, can_have_chunks: bool) {
         encoder.write_all(&body).unwrap();
         body = encoder.finish().unwrap();
     }
+
     if can_have_chunks && rng.random_bool(0.4) {
         message.add("transfer-encoding", "chunked");
         if rng.random_bool(0.5) {

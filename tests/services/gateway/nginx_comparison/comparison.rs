@@ -39,6 +39,7 @@ fn nginx_settings(url: &str) -> String {
         proxy_set_header X-Forwarded-Proto $scheme;
         proxy_set_header X-Forwarded-Host $http_host;
     "#;
+
     format!(
         "
         proxy_http_version 1.1;
@@ -66,6 +67,7 @@ async fn the_gateway_differs_from_nginx_only_as_documented() {
     let nginx = Nginx::start(&program, &settings).await.unwrap();
     let gateway = TestGateway::start().await;
     gateway.set_routes(gateway_routes(&service.url()));
+
     let (mut seen, mut failures) = (BTreeSet::new(), Vec::new());
     for seed in 0..CASES {
         let case = Case::generate(&mut StdRng::seed_from_u64(seed), &service.url());
@@ -76,6 +78,7 @@ async fn the_gateway_differs_from_nginx_only_as_documented() {
             apply(&case, &mut expected, &found);
             seen.extend((expected != before).then_some(name));
         }
+
         for (side, expected, found) in [
             ("request", &expected.request, &found.request),
             ("response", &expected.response, &found.response),
@@ -105,6 +108,7 @@ async fn exchange(
             case.sent.request.line
         );
     };
+
     response.headers.remove("connection");
     for (received, sent) in [
         (&mut request, &case.sent.request),
@@ -128,6 +132,7 @@ fn compare(expected: &Message, found: &Message) -> Vec<String> {
     if expected.body != found.body {
         parts.push("the bodies differ".to_owned());
     }
+
     for (kind, expected, found) in [
         ("header", &expected.headers, &found.headers),
         ("trailer", &expected.trailers, &found.trailers),

@@ -104,6 +104,7 @@ fn gzip_in_responses(case: &Case, expected: &mut Exchange, found: &Exchange) {
     if case.is_exact || !is_compressible {
         return;
     }
+
     response.add("vary", "accept-encoding");
     if request.headers.contains_key("accept-encoding")
         && !has(request, "cache-control", "private, no-transform")

@@ -62,6 +62,7 @@ impl Callers {
             // Each gateway begins with callers of both versions.
             let first = number / VERSIONS.len();
             let mut client = BalancedClient::new(version, deployment.addresses(), first);
+
             let (stopped, sent) = (stopped.clone(), sent.clone());
             tasks.spawn(async move {
                 let mut failures = Vec::new();
@@ -76,6 +77,7 @@ impl Callers {
                 failures
             });
         }
+
         Self {
             tasks,
             stopped,
@@ -133,17 +135,20 @@ async fn no_request_fails_during_a_rolling_restart() {
         }
         rounds += 1;
     }
+
     let sent = callers.sent();
     let failures = callers.stop().await;
     eprintln!(
         "{sent} requests over {rounds} rolling restarts of {INSTANCES} instances and {GATEWAYS} gateways"
     );
+
     let shown = &failures[..failures.len().min(5)];
     assert!(
         failures.is_empty(),
         "{} of {sent} failed: {shown:?}",
         failures.len()
     );
+
     for instance in running {
         instance.shut_down().await;
     }

@@ -123,6 +123,7 @@ pub(crate) async fn check_ids_are_not_reused(gateway: &TestGateway) {
         .await;
         let id = id(&created);
         assert!(id > last, "{id} after {last}");
+
         last = id;
         assert_eq!(
             client

@@ -91,6 +91,7 @@ async fn one_of_several_databases_is_served_from_the_first_request_on() {
         let instance = UserInstance::open(&kv, &sqlite(&directory, name)).await;
         (instance.create("a@example.com").await, instance)
     });
+
     let mut accepted = 0;
     let started = join_all(started).await;
     for (created, instance) in &started {
@@ -115,9 +116,11 @@ async fn a_copy_of_an_sqlite_file_does_not_replace_a_running_original() {
     assert!(is_accepted(&original).await);
     copy(&directory, "a", "b");
     copy(&directory, "a", "c");
+
     let refused = UserInstance::open(&kv, &sqlite(&directory, "b")).await;
     assert!(!is_accepted(&refused).await);
     refused.service.close().await;
+
     // The original stops before this copy has seen a renewal of its claim.
     let waiting = UserInstance::open(&kv, &sqlite(&directory, "c")).await;
     wait_until("the copy has seen the claim", STEP_TIMEOUT, async || {
@@ -129,6 +132,7 @@ async fn a_copy_of_an_sqlite_file_does_not_replace_a_running_original() {
     original.service.close().await;
     assert!(!is_accepted(&waiting).await);
     assert!(!is_accepted(&UserInstance::open(&kv, &sqlite(&directory, "b")).await).await);
+
     let elsewhere = UserInstance::open_in(app(&kv, "other"), &sqlite(&directory, "a")).await;
     assert!(is_accepted(&elsewhere).await);
 }
@@ -143,6 +147,7 @@ async fn a_moved_file_is_served_after_a_stop_and_after_a_crash() {
         assert!(is_accepted(&instance).await, "{name}");
         instance
     };
+
     let stopped = open("a").await;
     stopped.create("a@example.com").await.unwrap();
     stopped.service.close().await;
@@ -190,12 +195,14 @@ async fn an_instance_of_an_earlier_release_keeps_its_database() {
     let mut claim = request::put(format!("{own}{lease:x}"), "");
     claim.lease = lease;
     kv.put(claim).await.unwrap();
+
     let wrong = UserInstance::open(&kv, &sqlite(&directory, "a")).await;
     assert!(!is_accepted(&wrong).await);
     wrong.service.close().await;
     kv.lease_revoke(lease).await.unwrap();
     assert!(!is_accepted(&UserInstance::open(&kv, &sqlite(&directory, "a")).await).await);
     assert!(is_accepted(&UserInstance::open(&kv, "store:").await).await);
+
     let keys = kv.range(request::get_prefix("/databases/")).await.unwrap();
     assert!(
         keys.kvs
@@ -216,6 +223,7 @@ async fn a_claim_that_the_store_has_lost_is_written_again() {
             .map(|claim| claim.view().lease)
             .find(|lease| *lease != 0)
     };
+
     let lease = wait_until("the claim", STEP_TIMEOUT, &claim).await.unwrap();
     kv.lease_revoke(lease).await.unwrap();
     instance.list().await.unwrap();

@@ -109,6 +109,7 @@ async fn repeating_an_abandoned_creation_leaves_one_user() {
             assert_eq!(status.code(), Code::AlreadyExists);
         }
     }
+
     let emails = instance
         .list()
         .await

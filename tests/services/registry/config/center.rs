@@ -109,6 +109,7 @@ async fn concurrent_publications_of_one_version_have_one_winner(fixture: &Fixtur
             .version
             == 1
     );
+
     let again = center
         .publish(&name, rate(0), ExpectedVersion::Absent)
         .await;
@@ -116,6 +117,7 @@ async fn concurrent_publications_of_one_version_have_one_winner(fixture: &Fixtur
         matches!(again, Err(Error::Conflict { current: 1, .. })),
         "{again:?}"
     );
+
     for version in 1..6 {
         let publish =
             (0..4).map(|n| center.publish(&name, rate(n), ExpectedVersion::Version(version)));
@@ -125,12 +127,14 @@ async fn concurrent_publications_of_one_version_have_one_winner(fixture: &Fixtur
             won.len() == 1 && won[0].version == version + 1,
             "{published:?}"
         );
+
         for lost in published
             .iter()
             .filter_map(|published| published.as_ref().err())
         {
             ensure!(matches!(lost, Error::Conflict { .. }), "{lost}");
         }
+
         let current = center.get(&name).await?.revision;
         ensure!(current.meta == *won[0]);
     }
@@ -154,6 +158,7 @@ async fn publication_reaches_watchers(fixture: &Fixture) -> Result<()> {
     let center = ConfigCenter::new(fixture.kv.clone());
     let name = main_document(fixture)?;
     center.publish(&name, rate(1), ExpectedVersion::Any).await?;
+
     let config = open(options(fixture.kv.clone(), fixture, "u-1")).await?;
     let watched = config.watch::<Limits>("limits")?;
     ensure!(watched.load().rate == 1);
@@ -162,10 +167,12 @@ async fn publication_reaches_watchers(fixture: &Fixture) -> Result<()> {
         .await?;
     wait_for_rate(&watched, 2).await?;
     ensure!(config.get::<u64>("limits.rate")? == 2);
+
     let sources = config.explain("limits.rate");
     ensure!(
         sources.len() == 1 && sources[0].version == 2 && sources[0].document == "user/main.toml"
     );
+
     wait_for_listener(
         &center,
         fixture,
@@ -176,6 +183,7 @@ async fn publication_reaches_watchers(fixture: &Fixture) -> Result<()> {
     )
     .await?;
     config.close().await?;
+
     let app = AppName::new(fixture.namespace(), "user")?;
     ensure!(
         center.listeners(&app).await?.is_empty(),
@@ -211,15 +219,18 @@ async fn invalid_document_is_reported_and_not_applied(fixture: &Fixture) -> Resu
         matches!(unreadable, Err(Error::Unreadable { line: 1, .. })),
         "{unreadable:?}"
     );
+
     center
         .publish(&name, rate(1), ExpectedVersion::Absent)
         .await?;
+
     let config = open(options(fixture.kv.clone(), fixture, "u-1")).await?;
     let watched = config.watch::<Limits>("limits")?;
     let bad = change("[limits]\nrate = 'hunter2'\n");
     center
         .publish(&name, bad, ExpectedVersion::Version(1))
         .await?;
+
     wait_for_listener(
         &center,
         fixture,
@@ -229,6 +240,7 @@ async fn invalid_document_is_reported_and_not_applied(fixture: &Fixture) -> Resu
         ListenerOutcome::Rejected,
     )
     .await?;
+
     let app = AppName::new(fixture.namespace(), "user")?;
     let listeners = format!("{:?}", center.listeners(&app).await?);
     ensure!(
@@ -237,13 +249,16 @@ async fn invalid_document_is_reported_and_not_applied(fixture: &Fixture) -> Resu
     );
     ensure!(watched.load().rate == 1);
     ensure!(config.get::<u64>("limits.rate")? == 1);
+
     // A process that starts now uses the last valid version.
     let fresh = open(options(fixture.kv.clone(), fixture, "u-2")).await?;
     ensure!(fresh.watch::<Limits>("limits")?.load().rate == 1);
+
     center
         .publish(&name, rate(3), ExpectedVersion::Version(2))
         .await?;
     wait_for_rate(&watched, 3).await?;
+
     wait_for_listener(
         &center,
         fixture,
@@ -268,6 +283,7 @@ async fn layers_merge_in_order(fixture: &Fixture) -> Result<()> {
     put("user", "b: app\nc: app\n").await?;
     put("_shared", "a: shared\nb: shared\nc: shared\n").await?;
     put("user-admin", "a: another's\n").await?;
+
     let config = Config::open(ConfigOptions {
         defaults: serde_json::json!({"a": "default", "d": "${a}-${b}-${c}"}),
         flags: vec![("e".to_owned(), "${d}!".to_owned())],
@@ -278,10 +294,13 @@ async fn layers_merge_in_order(fixture: &Fixture) -> Result<()> {
         ..ConfigOptions::default()
     })
     .await?;
+
     let e = config.watch::<String>("e")?;
     ensure!(*e.load() == "shared-app-profile!", "{}", e.load());
+
     // A later change of a weaker layer does not override a stronger one.
     put("_shared", "a: late\nb: late\nc: late\n").await?;
+
     let mut changes = e.clone();
     timeout(STEP_TIMEOUT, changes.changed()).await??;
     ensure!(*e.load() == "late-app-profile!", "{}", e.load());
@@ -294,6 +313,7 @@ async fn rollback_creates_a_new_version(fixture: &Fixture) -> Result<()> {
     for n in 1..=3 {
         center.publish(&name, rate(n), ExpectedVersion::Any).await?;
     }
+
     let config = open(options(fixture.kv.clone(), fixture, "u-1")).await?;
     let watched = config.watch::<Limits>("limits")?;
     let newest = center.get(&name).await?.revision.meta.version;
@@ -302,16 +322,19 @@ async fn rollback_creates_a_new_version(fixture: &Fixture) -> Result<()> {
         difference.len() == 1 && difference[0].path == "limits.rate",
         "{difference:?}"
     );
+
     let stale = center
         .rollback(&name, 1, "ops", ExpectedVersion::Version(1))
         .await;
     ensure!(matches!(stale, Err(Error::Conflict { .. })), "{stale:?}");
+
     let meta = center
         .rollback(&name, 1, "ops", ExpectedVersion::Version(newest))
         .await?;
     ensure!(meta.version == newest + 1 && meta.comment == "rollback to 1");
     wait_for_rate(&watched, 1).await?;
     ensure!(center.diff(&name, 1, newest + 1).await?.is_empty());
+
     let missing = center
         .rollback(&name, 99, "ops", ExpectedVersion::Any)
         .await;
@@ -325,6 +348,7 @@ async fn history_is_bounded(fixture: &Fixture) -> Result<()> {
     for n in 0..110 {
         center.publish(&name, rate(n), ExpectedVersion::Any).await?;
     }
+
     let versions: Vec<_> = center
         .history(&name)
         .await?
@@ -335,6 +359,7 @@ async fn history_is_bounded(fixture: &Fixture) -> Result<()> {
         versions == (11..=110).rev().collect::<Vec<_>>(),
         "{versions:?}"
     );
+
     // The history is stored under keys of its own and is therefore not affected by compaction.
     fixture.compact().await?;
     let old = center.version(&name, 11).await?;
@@ -360,6 +385,7 @@ async fn gray_rule_is_promoted_to_all_instances(fixture: &Fixture) -> Result<()>
     center
         .publish(&name, rate(1), ExpectedVersion::Absent)
         .await?;
+
     let mut watched = Vec::new();
     let mut configs = Vec::new();
     for instance in ["u-1", "u-2"] {
@@ -367,11 +393,13 @@ async fn gray_rule_is_promoted_to_all_instances(fixture: &Fixture) -> Result<()>
         watched.push(config.watch::<Limits>("limits")?);
         configs.push(config);
     }
+
     center
         .set_gray_rule(&name, "first", &gray(&["u-1"], &rate(2)))
         .await?;
     wait_for_rate(&watched[0], 2).await?;
     ensure!(watched[1].load().rate == 1);
+
     let refused = center
         .set_gray_rule(&name, "bad", &gray(&["u-1"], &change("?")))
         .await;
@@ -379,13 +407,16 @@ async fn gray_rule_is_promoted_to_all_instances(fixture: &Fixture) -> Result<()>
         matches!(refused, Err(Error::Unreadable { .. })),
         "{refused:?}"
     );
+
     let meta = center
         .promote(&name, "first", "ops", ExpectedVersion::Version(1))
         .await?;
     ensure!(meta.version == 2);
+
     wait_for_rate(&watched[1], 2).await?;
     ensure!(watched[0].load().rate == 2);
     ensure!(center.gray_rules(&name).await?.is_empty());
+
     let again = center
         .promote(&name, "first", "ops", ExpectedVersion::Any)
         .await;
@@ -415,12 +446,14 @@ async fn schema_is_enforced_on_publication(fixture: &Fixture) -> Result<()> {
     let schema =
         br#"{"properties":{"limits":{"properties":{"rate":{"type":"integer","minimum":1}}}}}"#;
     center.set_schema(&name, Some(schema)).await?;
+
     let refused = center
         .publish(&name, rate(0), ExpectedVersion::Absent)
         .await;
     let Err(Error::Refused(violations)) = refused else {
         anyhow::bail!("{refused:?}");
     };
+
     ensure!(violations[0].path == "limits.rate" && violations[0].rule == "minimum");
     ensure!(
         center
@@ -428,11 +461,13 @@ async fn schema_is_enforced_on_publication(fixture: &Fixture) -> Result<()> {
             .await?
             .schema
     );
+
     let stricter = br#"{"required":["server"]}"#;
     ensure!(
         center.set_schema(&name, Some(stricter)).await.is_err(),
         "the schema was accepted although the current document violates it"
     );
+
     center.set_schema(&name, None).await?;
     center
         .publish(&name, rate(0), ExpectedVersion::Version(1))
@@ -444,6 +479,7 @@ async fn watch_recovers_after_compaction(fixture: &Fixture) -> Result<()> {
     let center = ConfigCenter::new(fixture.kv.clone());
     let name = main_document(fixture)?;
     center.publish(&name, rate(0), ExpectedVersion::Any).await?;
+
     let switch = SwitchableKv::new(fixture.kv.clone());
     let config = open(options(switch.clone(), fixture, "u-1")).await?;
     let watched = config.watch::<Limits>("limits")?;
@@ -451,19 +487,23 @@ async fn watch_recovers_after_compaction(fixture: &Fixture) -> Result<()> {
     let all = seen.clone();
     let _subscription =
         watched.on_change(move |limits: &Arc<Limits>| all.lock().push(limits.rate))?;
+
     switch.disconnect();
     wait_for_status(&config, |status| {
         matches!(status.store, StoreState::Stale(_))
     })
     .await?;
     ensure!(watched.load().rate == 0, "the known configuration was lost");
+
     for n in 1..=20 {
         center.publish(&name, rate(n), ExpectedVersion::Any).await?;
     }
+
     fixture.compact().await?;
     switch.connect(fixture.kv.clone());
     wait_for_rate(&watched, 20).await?;
     wait_for_status(&config, |status| status.store == StoreState::Followed).await?;
+
     let seen = seen.lock().clone();
     ensure!(seen.is_sorted(), "{seen:?}");
     Ok(())
@@ -473,6 +513,7 @@ async fn start_without_the_store_uses_the_last_good_copy(fixture: &Fixture) -> R
     let center = ConfigCenter::new(fixture.kv.clone());
     let name = main_document(fixture)?;
     center.publish(&name, rate(1), ExpectedVersion::Any).await?;
+
     let dir = tempfile::tempdir()?;
     let switch = SwitchableKv::new(fixture.kv.clone());
     let store = || StoreOptions {
@@ -482,10 +523,12 @@ async fn start_without_the_store_uses_the_last_good_copy(fixture: &Fixture) -> R
     };
     let config = open(store()).await?;
     let watched = config.watch::<Limits>("limits")?;
+
     config.confirm();
     center.publish(&name, rate(2), ExpectedVersion::Any).await?;
     wait_for_rate(&watched, 2).await?;
     config.close().await?;
+
     // A later invalid document does not replace the last good copy.
     center
         .publish(
@@ -494,6 +537,7 @@ async fn start_without_the_store_uses_the_last_good_copy(fixture: &Fixture) -> R
             ExpectedVersion::Any,
         )
         .await?;
+
     let config = open(store()).await?;
     ensure!(
         config.watch::<Limits>("limits")?.load().rate == 2,
@@ -501,6 +545,7 @@ async fn start_without_the_store_uses_the_last_good_copy(fixture: &Fixture) -> R
     );
     config.close().await?;
     switch.disconnect();
+
     let config = open(store()).await?;
     let watched = config.watch::<Limits>("limits")?;
     ensure!(watched.load().rate == 2);
@@ -508,6 +553,7 @@ async fn start_without_the_store_uses_the_last_good_copy(fixture: &Fixture) -> R
         config.status().borrow().store,
         StoreState::Stale(_)
     ));
+
     center.publish(&name, rate(4), ExpectedVersion::Any).await?;
     switch.connect(fixture.kv.clone());
     wait_for_rate(&watched, 4).await
@@ -524,15 +570,18 @@ async fn last_good_copy_without_documents_is_used(fixture: &Fixture) -> Result<(
         }),
         ..ConfigOptions::default()
     };
+
     let config = Config::open(own()).await?;
     ensure!(config.watch::<Limits>("limits")?.load().rate == 1);
     config.confirm();
     config.close().await?;
+
     // The first document of the application is invalid.
     let bad = change("[limits]\nrate = 'no'\n");
     center
         .publish(&main_document(fixture)?, bad, ExpectedVersion::Absent)
         .await?;
+
     let config = Config::open(own()).await?;
     ensure!(
         config.watch::<Limits>("limits")?.load().rate == 1,
@@ -544,6 +593,7 @@ async fn last_good_copy_without_documents_is_used(fixture: &Fixture) -> Result<(
 async fn first_start_without_the_store_fails_with_the_reason(fixture: &Fixture) -> Result<()> {
     let switch = SwitchableKv::new(fixture.kv.clone());
     switch.disconnect();
+
     let store = StoreOptions {
         cold_patience: Duration::from_millis(200),
         ..options(switch.clone(), fixture, "u-1")
@@ -615,6 +665,7 @@ async fn manually_written_document_is_applied(fixture: &Fixture) -> Result<()> {
     center
         .publish(&name, rate(1), ExpectedVersion::Absent)
         .await?;
+
     let config = open(options(fixture.kv.clone(), fixture, "u-1")).await?;
     let watched = config.watch::<Limits>("limits")?;
     let key = format!("/config/v1/{}/user/main.toml", fixture.namespace());
@@ -624,6 +675,7 @@ async fn manually_written_document_is_applied(fixture: &Fixture) -> Result<()> {
         .await?;
     wait_for_rate(&watched, 9).await?;
     ensure!(center.get(&name).await?.revision.meta.version == 0);
+
     let conflict = center
         .publish(&name, rate(2), ExpectedVersion::Version(1))
         .await;
@@ -631,6 +683,7 @@ async fn manually_written_document_is_applied(fixture: &Fixture) -> Result<()> {
         matches!(conflict, Err(Error::Conflict { current: 0, .. })),
         "{conflict:?}"
     );
+
     // Version numbers are never reused.
     ensure!(
         center
@@ -668,10 +721,12 @@ async fn deleted_document_no_longer_applies_to_gray_instances(fixture: &Fixture)
     center
         .set_gray_rule(&name, "first", &gray(&["u-1"], &rate(2)))
         .await?;
+
     let config = open(options(fixture.kv.clone(), fixture, "u-1")).await?;
     let mut watched = config.watch::<Option<u64>>("limits.rate")?;
     ensure!(*watched.load() == Some(2));
     center.delete(&name, ExpectedVersion::Any).await?;
+
     let next = timeout(STEP_TIMEOUT, watched.changed()).await??;
     ensure!(next.is_none(), "the deleted document was applied: {next:?}");
     Ok(())
@@ -688,9 +743,11 @@ async fn document_size_is_limited(fixture: &Fixture) -> Result<()> {
     let larger = long(PUBLISHED_BYTES_MAX + 1);
     let larger = center.publish(&name, larger, ExpectedVersion::Absent).await;
     ensure!(matches!(larger, Err(Error::TooMuch { .. })), "{larger:?}");
+
     center
         .publish(&name, long(PUBLISHED_BYTES_MAX), ExpectedVersion::Absent)
         .await?;
+
     let config = open(options(fixture.kv.clone(), fixture, "u-1")).await?;
     ensure!(config.get::<String>("a")?.len() == PUBLISHED_BYTES_MAX - 6);
     Ok(())

@@ -121,9 +121,11 @@ impl Api {
         if body.is_some() && !given("content-type") {
             request = request.header("content-type", "application/json");
         }
+
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
+
         let body = body.map_or(Body::empty(), |body| Body::from(body.to_string()));
         let answered = self.gateway.clone().oneshot(request.body(body)?);
         Ok(timeout(STEP_TIMEOUT, answered).await??)
@@ -173,6 +175,7 @@ impl Api {
                 success.push(request::put(key, current).op());
             }
         }
+
         let txn = TxnRequest {
             success,
             ..TxnRequest::default()
@@ -193,13 +196,16 @@ async fn publication_needs_a_matching_version(fixture: &Fixture) -> Result<()> {
         (status, &body["reason"]) == (404, &json!("CONFIG_NOT_FOUND")),
         "{body}"
     );
+
     let (status, ..) = api.call("PUT", "/main.toml", &[], content("a = 1")).await?;
     ensure!(status == 428);
+
     let absent = [("if-none-match", "*")];
     let (status, tag, body) = api
         .call("PUT", "/main.toml", &absent, content("a = 1"))
         .await?;
     ensure!((status, &*tag) == (200, "\"1\""), "{body}");
+
     let (status, tag, body) = api
         .call("PUT", "/main.toml", &absent, content("a = 2"))
         .await?;
@@ -208,21 +214,25 @@ async fn publication_needs_a_matching_version(fixture: &Fixture) -> Result<()> {
         body["reason"] == "CONFIG_CONFLICT" && body["data"].is_null(),
         "{body}"
     );
+
     let first = [("if-match", "\"1\"")];
     let (status, tag, _) = api
         .call("PUT", "/main.toml", &first, content("a = 2"))
         .await?;
     ensure!((status, &*tag) == (200, "\"2\""));
+
     let (status, tag, _) = api
         .call("PUT", "/main.toml", &first, content("a = 3"))
         .await?;
     ensure!((status, &*tag) == (412, "\"2\""));
+
     let (status, tag, body) = api.call("GET", "/main.toml", &[], None).await?;
     ensure!((status, &*tag) == (200, "\"2\""));
     ensure!(
         body["code"] == 200 && body["message"] == "success",
         "{body}"
     );
+
     let data = &body["data"];
     ensure!(
         data["content"] == "a = 2" && data["version"] == 2 && data["format"] == "toml",
@@ -232,19 +242,23 @@ async fn publication_needs_a_matching_version(fixture: &Fixture) -> Result<()> {
         data["author"] == "ops" && data["comment"] == "why",
         "{data}"
     );
+
     let second = [("if-none-match", "W/\"1\", W/\"2\"")];
     let (status, tag, body) = api.call("GET", "/main.toml", &second, None).await?;
     ensure!((status, &*tag, body) == (304, "\"2\"", Value::Null));
+
     let (status, _, body) = api.call("GET", "", &[], None).await?;
     ensure!(
         status == 200 && body["data"]["main.toml"]["version"] == 2,
         "{body}"
     );
+
     let (status, _, body) = api.call("GET", "/main!", &[], None).await?;
     ensure!(
         (status, &body["reason"]) == (400, &json!("BAD_NAME")),
         "{body}"
     );
+
     let extra = Some(json!({"content": "a = 1", "colour": "red"}));
     let (status, _, body) = api.call("PUT", "/main.toml", &first, extra).await?;
     ensure!(status == 400, "{body}");
@@ -261,26 +275,33 @@ async fn deletion_needs_a_matching_version(fixture: &Fixture) -> Result<()> {
         let (status, _, reason) = delete(&[absent]).await?;
         ensure!((status, &reason) == (404, &json!("CONFIG_NOT_FOUND")));
     }
+
     api.publish(1).await?;
     api.publish(2).await?;
     ensure!(delete(&[]).await?.0 == 428);
+
     for other in [("if-match", "\"1\""), ("if-none-match", "*")] {
         let (status, tag, reason) = delete(&[other]).await?;
         ensure!((status, &*tag, &reason) == (412, "\"2\"", &json!("CONFIG_CONFLICT")));
     }
+
     let (status, ..) = api.call("GET", "/main.toml", &[], None).await?;
     ensure!(
         status == 200,
         "the document was deleted despite the wrong version"
     );
+
     let (status, _, reason) = delete(&[("if-match", "\"2\"")]).await?;
     ensure!((status, &reason) == (204, &Value::Null));
+
     let (status, ..) = api.call("GET", "/main.toml", &[], None).await?;
     ensure!(status == 404);
     ensure!(delete(&[("if-match", "*")]).await?.0 == 404);
+
     let (_, _, body) = api.call("GET", "/main.toml/history", &[], None).await?;
     let versions = body["data"].as_array().context("a list")?;
     ensure!(versions.len() == 2, "{body}");
+
     let absent = [("if-none-match", "*")];
     let (status, tag, _) = api
         .call("PUT", "/main.toml", &absent, content("a = 1"))
@@ -297,30 +318,37 @@ async fn versions_are_listed_compared_and_rolled_back(fixture: &Fixture) -> Resu
     for n in 1..=3 {
         api.publish(n).await?;
     }
+
     let (_, _, body) = api.call("GET", "/main.toml/history", &[], None).await?;
     let versions: Vec<_> = body["data"].as_array().context("a list")?.iter().collect();
     ensure!(versions.len() == 3 && versions[0]["version"] == 3, "{body}");
+
     let (_, _, body) = api.call("GET", "/main.toml/history/1", &[], None).await?;
     ensure!(body["data"]["content"] == "[limits]\nrate = 1\n", "{body}");
+
     let (_, _, body) = api
         .call("GET", "/main.toml/diff?from=1&to=3", &[], None)
         .await?;
     let expected = json!([{"path": "limits.rate", "before": 1, "after": 3}]);
     ensure!(body["data"] == expected, "{body}");
+
     let back = |to: u64| Some(json!({ "to": to }));
     let stale = [("if-match", "\"2\"")];
     let (status, ..) = api
         .call("POST", "/main.toml/rollback", &stale, back(1))
         .await?;
     ensure!(status == 412);
+
     let (status, tag, _) = api
         .call("POST", "/main.toml/rollback", &[], back(1))
         .await?;
     ensure!((status, &*tag) == (200, "\"4\""));
+
     let (status, ..) = api
         .call("POST", "/main.toml/rollback", &[], back(99))
         .await?;
     ensure!(status == 404);
+
     let (_, _, body) = api.call("GET", "/listeners", &[], None).await?;
     ensure!(body["data"] == json!({}), "{body}");
     Ok(())
@@ -329,21 +357,26 @@ async fn versions_are_listed_compared_and_rolled_back(fixture: &Fixture) -> Resu
 async fn long_poll_returns_on_publication_or_timeout(fixture: &Fixture) -> Result<()> {
     let api = Api::new(fixture)?;
     api.publish(1).await?;
+
     let poll = |wait: &str, version: u64| format!("/main.toml?wait={wait}&version={version}");
     let (status, tag, _) = api.call("GET", &poll("20s", 9), &[], None).await?;
     ensure!(
         (status, &*tag) == (200, "\"1\""),
         "the current version was not returned immediately"
     );
+
     let (status, tag, _) = api.call("GET", &poll("0s", 9), &[], None).await?;
     ensure!((status, &*tag) == (200, "\"1\""), "{status}");
+
     let (status, tag, body) = api.call("GET", &poll("50ms", 1), &[], None).await?;
     ensure!((status, &*tag) == (304, "\"1\""), "{status}: {body}");
+
     let path = poll("60s", 1);
     let (waited, published) = tokio::join!(api.call("GET", &path, &[], None), api.publish(2));
     published?;
     let (status, tag, body) = waited?;
     ensure!((status, &*tag) == (200, "\"2\""), "{body}");
+
     let path = poll("60s", 2);
     let close = async {
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -351,6 +384,7 @@ async fn long_poll_returns_on_publication_or_timeout(fixture: &Fixture) -> Resul
     };
     let (waited, ()) = tokio::join!(api.call("GET", &path, &[], None), close);
     ensure!(waited?.0 == 304, "the shutdown did not end the long poll");
+
     let (status, ..) = api.call("GET", "/main.toml?wait=1s", &[], None).await?;
     ensure!(status == 400);
     Ok(())
@@ -365,6 +399,7 @@ pub(crate) async fn events(body: &mut Body, wanted: usize) -> Result<Vec<(String
             .await?
             .context("the stream ended")??;
         text.push_str(std::str::from_utf8(frame.data_ref().context("data")?)?);
+
         while let Some((event, rest)) = text.split_once("\n\n") {
             let field = |name: &str| {
                 let mut lines = event.lines();
@@ -374,6 +409,7 @@ pub(crate) async fn events(body: &mut Body, wanted: usize) -> Result<Vec<(String
                         .map(str::to_owned)
                 })
             };
+
             if let (Some(id), Some(kind), Some(data)) = (field("id"), field("event"), field("data"))
             {
                 found.push((id, kind, serde_json::from_str(&data)?));
@@ -397,15 +433,18 @@ async fn event_stream_resumes_after_the_last_event(fixture: &Fixture) -> Result<
     api.publish(1).await?;
     let response = api.send("GET", "/events", &[], None).await?;
     ensure!(response.headers()["content-type"] == "text/event-stream");
+
     let mut body = response.into_body();
     let first = events(&mut body, 1).await?;
     ensure!(
         first[0].1 == "documents" && first[0].2["main.toml"]["version"] == 1,
         "{first:?}"
     );
+
     for n in 2..=4 {
         api.publish(n).await?;
     }
+
     let received = events(&mut body, 3).await?;
     let versions: Vec<_> = received
         .iter()
@@ -420,8 +459,10 @@ async fn event_stream_resumes_after_the_last_event(fixture: &Fixture) -> Result<
         received[0].2.get("content").is_none(),
         "the event contains the document's content"
     );
+
     drop(body);
     api.publish(5).await?;
+
     let last = &received[1].0;
     let mut body = resume_events(&api, last).await?;
     let received = events(&mut body, 2).await?;
@@ -431,6 +472,7 @@ async fn event_stream_resumes_after_the_last_event(fixture: &Fixture) -> Result<
         .collect();
     ensure!(versions == [json!(4), json!(5)], "{received:?}");
     api.closing.cancel();
+
     let end = timeout(STEP_TIMEOUT, async {
         while body.frame().await.is_some() {}
     });
@@ -526,6 +568,7 @@ async fn invalid_event_id_is_refused(fixture: &Fixture) -> Result<()> {
         let mut body = resume_events(&api, wrong).await?;
         ensure!(events(&mut body, 1).await?[0].1 == "documents", "{wrong}");
     }
+
     // An id in the future comes from a store that was restored since. The client starts again.
     for late in [
         "9223372036854775807",
@@ -545,6 +588,7 @@ async fn event_streams_share_a_watch(fixture: &Fixture) -> Result<()> {
     let switch = SwitchableKv::new(fixture.kv.clone());
     let api = Api::with_kv(fixture, switch.clone())?;
     api.publish(1).await?;
+
     let mut streams = Vec::new();
     for _ in 0..50 {
         let response = api.send("GET", "/events", &[], None).await?;
@@ -558,6 +602,7 @@ async fn event_streams_share_a_watch(fixture: &Fixture) -> Result<()> {
         streams.push(response.into_body());
     }
     api.publish(2).await?;
+
     for stream in &mut streams {
         let received = events(stream, 2).await?;
         ensure!(
@@ -565,6 +610,7 @@ async fn event_streams_share_a_watch(fixture: &Fixture) -> Result<()> {
             "{received:?}"
         );
     }
+
     let watches = switch.watches();
     ensure!(
         watches <= 2,
@@ -576,6 +622,7 @@ async fn event_streams_share_a_watch(fixture: &Fixture) -> Result<()> {
 async fn gray_rules_are_set_promoted_and_aborted(fixture: &Fixture) -> Result<()> {
     let api = Api::new(fixture)?;
     api.publish(1).await?;
+
     let rule = |name: &str, percent: u64| {
         Some(
             json!({"rule": name, "match": {"percent": percent}, "content": "[limits]\nrate = 9\n"}),
@@ -585,6 +632,7 @@ async fn gray_rules_are_set_promoted_and_aborted(fixture: &Fixture) -> Result<()
         .call("POST", "/main.toml/gray", &[], rule("tenth", 10))
         .await?;
     ensure!(status == 200, "{body}");
+
     let (status, _, body) = api
         .call("POST", "/main.toml/gray", &[], rule("tenth", 101))
         .await?;
@@ -592,13 +640,16 @@ async fn gray_rules_are_set_promoted_and_aborted(fixture: &Fixture) -> Result<()
         (status, &body["details"][0]["field"]) == (422, &json!("match.percent")),
         "{body}"
     );
+
     let misspelt = json!({"rule": "x", "match": {"ids": ["a"]}, "priorty": 5, "content": ""});
     let (status, _, body) = api
         .call("POST", "/main.toml/gray", &[], Some(misspelt))
         .await?;
     ensure!(status == 400, "{body}");
+
     let (_, _, body) = api.call("GET", "/main.toml/gray", &[], None).await?;
     ensure!(body["data"]["tenth"]["match"]["percent"] == 10.0, "{body}");
+
     let promoted = api.call(
         "POST",
         "/main.toml/gray/tenth/promote",
@@ -607,10 +658,12 @@ async fn gray_rules_are_set_promoted_and_aborted(fixture: &Fixture) -> Result<()
     );
     let (status, tag, _) = promoted.await?;
     ensure!((status, &*tag) == (200, "\"2\""));
+
     let (status, ..) = api
         .call("DELETE", "/main.toml/gray/tenth", &[], None)
         .await?;
     ensure!(status == 404, "the promoted rule still exists");
+
     api.call("POST", "/main.toml/gray", &[], rule("half", 50))
         .await?;
     let (status, ..) = api
@@ -627,6 +680,7 @@ async fn schema_violations_are_named(fixture: &Fixture) -> Result<()> {
         .call("PUT", "/main.toml/schema", &[], Some(schema))
         .await?;
     ensure!(status == 200, "{body}");
+
     let any = [("if-none-match", "*")];
     let (status, _, body) = api
         .call("PUT", "/main.toml", &any, content("port = 'hunter2'"))
@@ -636,6 +690,7 @@ async fn schema_violations_are_named(fixture: &Fixture) -> Result<()> {
         "{body}"
     );
     ensure!(!body.to_string().contains("hunter2"), "{body}");
+
     let (status, _, body) = api
         .call("PUT", "/main.toml", &any, content("port = ?"))
         .await?;
@@ -643,8 +698,10 @@ async fn schema_violations_are_named(fixture: &Fixture) -> Result<()> {
         (status, &body["reason"]) == (422, &json!("CONFIG_UNREADABLE")),
         "{body}"
     );
+
     let (status, ..) = api.call("DELETE", "/main.toml/schema", &[], None).await?;
     ensure!(status == 200);
+
     let (status, ..) = api
         .call("PUT", "/main.toml", &any, content("port = 'a'"))
         .await?;
@@ -660,6 +717,7 @@ async fn foreign_web_pages_have_no_access(fixture: &Fixture) -> Result<()> {
         .call("PUT", "/main.toml", &headers, content("a = 1"))
         .await?;
     ensure!(status == 421, "{status}");
+
     for kind in ["text/plain", "application/x-www-form-urlencoded"] {
         let headers = [any, ("content-type", kind)];
         let (status, ..) = api
@@ -667,9 +725,11 @@ async fn foreign_web_pages_have_no_access(fixture: &Fixture) -> Result<()> {
             .await?;
         ensure!(status == 415, "{kind}: {status}");
     }
+
     let (status, ..) = api.call("GET", "/main.toml", &[], None).await?;
     ensure!(status == 404, "a document was published");
     no_web_page_deletes(&api).await?;
+
     // A WebSocket would let a page of a foreign origin read the events.
     let handshake = [
         ("connection", "upgrade"),
@@ -677,6 +737,7 @@ async fn foreign_web_pages_have_no_access(fixture: &Fixture) -> Result<()> {
         ("sec-websocket-version", "13"),
         ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
     ];
+
     for (foreign, refused) in [
         (("origin", "http://evil.example"), 403),
         (("origin", "http://127.0.0.1:3000"), 403),
@@ -687,6 +748,7 @@ async fn foreign_web_pages_have_no_access(fixture: &Fixture) -> Result<()> {
         let (status, _, body) = api.call("GET", "/events", &headers, None).await?;
         ensure!(status == refused, "{foreign:?}: {body}");
     }
+
     let (status, _, body) = api.call("GET", "/events", &handshake[..2], None).await?;
     ensure!(
         status == 400,
@@ -700,6 +762,7 @@ async fn foreign_web_pages_have_no_access(fixture: &Fixture) -> Result<()> {
 async fn no_web_page_deletes(api: &Api) -> Result<()> {
     let any = ("if-match", "*");
     api.publish(1).await?;
+
     for origin in ["http://evil.example", "http://127.0.0.1:3000", "null"] {
         let asks = [
             ("origin", origin),
@@ -713,6 +776,7 @@ async fn no_web_page_deletes(api: &Api) -> Result<()> {
             "{origin}: {answer:?}"
         );
     }
+
     let (status, ..) = api
         .call(
             "DELETE",
@@ -722,11 +786,13 @@ async fn no_web_page_deletes(api: &Api) -> Result<()> {
         )
         .await?;
     ensure!(status == 421, "{status}");
+
     let headers = [any, ("content-type", "text/plain")];
     let (status, ..) = api
         .call("DELETE", "/main.toml", &headers, content("a = 1"))
         .await?;
     ensure!(status == 415, "{status}");
+
     // Method overrides, which some frameworks accept from forms, have no effect.
     for header in ["x-http-method-override", "x-method-override"] {
         let headers = [any, (header, "DELETE")];
@@ -735,6 +801,7 @@ async fn no_web_page_deletes(api: &Api) -> Result<()> {
             .await?;
         ensure!(status == 405, "{header}: {status}");
     }
+
     let (status, ..) = api.call("GET", "/main.toml", &[], None).await?;
     ensure!(status == 200, "the document was deleted");
     Ok(())

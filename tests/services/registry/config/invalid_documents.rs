@@ -140,6 +140,7 @@ async fn later_process_uses_the_last_valid_version_of_each_document(f: &Fixture)
     store(f, &[("deleted.yaml", "limits: {deleted: 1}")]).await?;
     let (center, deleted) = (plain_center(f), name(f, "deleted.yaml")?);
     center.delete(&deleted, ExpectedVersion::Any).await?;
+
     let documents = [
         ("a.yaml", "limits: {a: 1}"),
         ("never.yaml", "limits: {never: soon}"),
@@ -151,12 +152,15 @@ async fn later_process_uses_the_last_valid_version_of_each_document(f: &Fixture)
         ("deleted.yaml", "limits: {panic: 1}"),
         ("c.yaml", "limits: {c: 1}"),
     ];
+
     store(f, &documents).await?;
     store(f, &[("a.yaml", "limits: {a: soon}"); 40]).await?;
     f.compact().await?;
+
     let (config, limits) = start(f).await?;
     expect(&limits, &json!({"a": 2, "b": 1, "c": 1, "list": 1}))?;
     ensure!(config.problem().is_none());
+
     let report = config.status().borrow().report.clone();
     let states = report.values();
     let rejected = states.filter(|state| matches!(state.outcome, Outcome::Rejected(_)));
@@ -216,8 +220,10 @@ async fn process_that_connects_late_uses_the_last_valid_version(fixture: &Fixtur
         ("b.yaml", "limits: {b: 1}"),
     ];
     store(fixture, &documents).await?;
+
     let switch = SwitchableKv::new(fixture.kv.clone());
     switch.disconnect();
+
     let store = options(switch.clone(), fixture, "u-1")
         .with_cold_start_timeout(std::time::Duration::ZERO)
         .with_optional_store();
@@ -227,6 +233,7 @@ async fn process_that_connects_late_uses_the_last_valid_version(fixture: &Fixtur
     };
     let config = Config::open(options).await?;
     let limits = config.watch::<Limits>("limits")?;
+
     config.confirm();
     ensure!(config.problem().is_some());
     switch.connect(fixture.kv.clone());
@@ -267,6 +274,7 @@ async fn parser_decides_every_way_of_publishing(fixture: &Fixture) -> Result<()>
     ] {
         expect_refusal(publish(&center, fixture, doc, text).await, reason)?;
     }
+
     for (doc, text) in [
         ("order/a.yaml", invalid),
         ("_shared/other.yaml", "other: 1"),
@@ -275,10 +283,12 @@ async fn parser_decides_every_way_of_publishing(fixture: &Fixture) -> Result<()>
     ] {
         publish(&center, fixture, doc, text).await?;
     }
+
     store(fixture, &[("a.yaml", invalid)]).await?;
     publish(&center, fixture, "a.yaml", "limits: {a: 1}").await?;
     let (name, any) = (name(fixture, "a.yaml")?, ExpectedVersion::Any);
     expect_refusal(center.rollback(&name, 1, "", any).await, reason)?;
+
     let rule = gray(invalid);
     expect_refusal(center.set_gray_rule(&name, "r", &rule).await, reason)?;
     let forced = center.clone().without_parsers();
@@ -322,9 +332,11 @@ async fn warning_is_reported_with_its_document(fixture: &Fixture) -> Result<()> 
         ("b.yaml", "limits: {b: 1}"),
     ];
     store(fixture, &documents).await?;
+
     let (config, limits) = start(fixture).await?;
     expect(&limits, &json!({"a": 1, "b": 1}))?;
     ensure!(config.warnings() == ["user/a.yaml: policies: unknown key"]);
+
     let (center, name) = (plain_center(fixture), name(fixture, "a.yaml")?);
     let reported = async {
         loop {
@@ -336,6 +348,7 @@ async fn warning_is_reported_with_its_document(fixture: &Fixture) -> Result<()> 
             sleep(STEP_TIMEOUT / 200).await;
         }
     };
+
     timeout(STEP_TIMEOUT, reported).await??;
     store(fixture, &[("a.yaml", "limits: {a: 1}")]).await?;
     wait_until(&config, || config.warnings().is_empty()).await
@@ -363,6 +376,7 @@ async fn ctl_reports_the_verdict_of_the_instances(fixture: &Fixture) -> Result<(
         anyhow::Ok(())
     };
     timeout(STEP_TIMEOUT, listed).await??;
+
     let file = tempfile::NamedTempFile::new()?;
     let path = file.path().to_str().context("the path is not UTF-8")?;
     for (app, text, succeeds, verdict) in [
@@ -385,6 +399,7 @@ async fn ctl_reports_the_verdict_of_the_instances(fixture: &Fixture) -> Result<(
             "{output}"
         );
     }
+
     let (_, history) = ctl(fixture, &["history", "user", "a.yaml"]).await?;
     ensure!(history.contains("\\u{1b}[2J") && !history.contains('\u{1b}'));
     Ok(config.close().await?)

@@ -44,11 +44,13 @@ async fn deleted_document_continues_its_version_numbers(fixture: &Fixture) -> Re
     center
         .publish(&name, rate(2), ExpectedVersion::Version(1))
         .await?;
+
     let refused = center.delete(&name, ExpectedVersion::Version(1)).await;
     ensure!(
         matches!(refused, Err(Error::Conflict { current: 2, .. })),
         "{refused:?}"
     );
+
     let mut watch = center.watch_app(name.app(), 0).await?;
     center.delete(&name, ExpectedVersion::Version(2)).await?;
     let event = timeout(STEP_TIMEOUT, watch.next()).await??;
@@ -56,6 +58,7 @@ async fn deleted_document_continues_its_version_numbers(fixture: &Fixture) -> Re
         event.doc == "main.toml" && event.meta.is_none(),
         "{event:?}"
     );
+
     for error in [
         center.get(&name).await.err(),
         center.delete(&name, ExpectedVersion::Any).await.err(),
@@ -64,6 +67,7 @@ async fn deleted_document_continues_its_version_numbers(fixture: &Fixture) -> Re
     }
     ensure!(center.documents(name.app()).await?.0.is_empty());
     ensure!(center.history(&name).await?.len() == 2);
+
     let again = center
         .publish(&name, rate(3), ExpectedVersion::Absent)
         .await?;

@@ -58,9 +58,11 @@ impl Api {
         if !form.is_empty() && !given {
             request = request.header("content-type", "application/x-www-form-urlencoded");
         }
+
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
+
         let body = Body::from(form.to_owned());
         let answer = self.routes.clone().oneshot(request.body(body)?);
         let answer = timeout(STEP_TIMEOUT, answer).await??;
@@ -264,6 +266,7 @@ async fn beta_and_tagged_publications_reach_only_their_clients(fixture: &Fixture
 async fn documents_have_the_names_of_nacos(fixture: &Fixture) -> Result<()> {
     let api = Api::new(fixture)?;
     let center = ConfigCenter::new(fixture.kv.clone());
+
     // The group and the data id in Nacos, and the application in the configuration centre.
     let names = [
         ("SEATA_GROUP", "seataServer.properties", "SEATA_GROUP"),
@@ -277,6 +280,7 @@ async fn documents_have_the_names_of_nacos(fixture: &Fixture) -> Result<()> {
         let (status, text, _) = api.send("POST", &path, &[], &form).await?;
         ensure!((status, text.as_str()) == (200, "true"), "{path}: {text}");
     }
+
     for (group, doc, app) in names {
         let path = format!("/v1/cs/configs?group={group}&dataId={doc}");
         let (_, text, _) = api.send("GET", &path, &[], "").await?;
@@ -285,6 +289,7 @@ async fn documents_have_the_names_of_nacos(fixture: &Fixture) -> Result<()> {
         let current = center.get(&name).await?.revision;
         ensure!(current.content == group, "{name}: {current:?}");
     }
+
     // Version 0.1.0 stored the documents of both groups in the application `default_group`.
     let path = "/v1/cs/configs?group=default_group&dataId=com.example:order.yaml";
     let (_, text, _) = api.send("GET", path, &[], "").await?;

@@ -118,6 +118,7 @@ pub(crate) fn java() -> io::Result<Tool> {
     let (pom, program) = (source("java/pom.xml"), source("java/NacosConfig.java"));
     let mut pin = fs::read(&pom)?;
     pin.extend(fs::read(&program)?);
+
     let dir = install_once("nacos-java", &pin, |dir| {
         let mut mvn = Command::new("mvn");
         mvn.args(["--batch-mode", "--quiet", "--file"])
@@ -131,6 +132,7 @@ pub(crate) fn java() -> io::Result<Tool> {
         javac.arg(&program);
         run_install_command(javac, "java 17")
     })?;
+
     let (classes, libraries) = (dir.display(), dir.join("*"));
     Ok(Tool::new("java".into())
         .leading_arg("-cp")

@@ -98,9 +98,11 @@ async fn versions_are_applied_in_order_despite_disconnects(fixture: &Fixture) ->
     let center = ConfigCenter::new(fixture.kv.clone());
     let name = main_document(fixture)?;
     center.publish(&name, rate(0), ExpectedVersion::Any).await?;
+
     let switch = SwitchableKv::new(fixture.kv.clone());
     let config = open(options(switch.clone(), fixture, "u-1")).await?;
     let (applied, _subscription) = observe(&config)?;
+
     for n in 1..=publications {
         match n % DISCONNECT_EVERY {
             DISCONNECT_AT => switch.disconnect(),
@@ -111,6 +113,7 @@ async fn versions_are_applied_in_order_despite_disconnects(fixture: &Fixture) ->
             .publish(&name, rate(n), ExpectedVersion::Version(n))
             .await?;
     }
+
     switch.connect(fixture.kv.clone());
     wait_for_applied(&applied, publications).await?;
     check_all_applied(&applied, publications)
@@ -120,6 +123,7 @@ async fn publication_reaches_a_hundred_processes(fixture: &Fixture) -> Result<()
     let center = ConfigCenter::new(fixture.kv.clone());
     let name = main_document(fixture)?;
     center.publish(&name, rate(0), ExpectedVersion::Any).await?;
+
     let opening = (0..PROCESSES).map(|n| {
         let store = options(fixture.kv.clone(), fixture, &format!("u-{n}"));
         open(store)
@@ -127,6 +131,7 @@ async fn publication_reaches_a_hundred_processes(fixture: &Fixture) -> Result<()
     let configs = try_join_all(opening).await?;
     let observed: Result<Vec<_>> = configs.iter().map(observe).collect();
     let observed = observed?;
+
     let mut published = Vec::new();
     for n in 1..=ROUNDS {
         published.push(Instant::now());
@@ -137,6 +142,7 @@ async fn publication_reaches_a_hundred_processes(fixture: &Fixture) -> Result<()
             wait_for_applied(applied, n).await?;
         }
     }
+
     let mut took = Vec::new();
     for (applied, _) in &observed {
         check_all_applied(applied, ROUNDS)?;
@@ -145,6 +151,7 @@ async fn publication_reaches_a_hundred_processes(fixture: &Fixture) -> Result<()
         took.extend(arrivals.map(|((_, arrived), published)| *arrived - *published));
     }
     took.sort_unstable();
+
     let at = |percent: usize| {
         took.get((took.len() - 1) * percent / 100)
             .context("arrivals")

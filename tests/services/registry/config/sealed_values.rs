@@ -142,6 +142,7 @@ async fn document_with_an_unreadable_sealed_value_is_rejected(fixture: &Fixture)
     center
         .publish(&name, document("5"), ExpectedVersion::Absent)
         .await?;
+
     let store = options(fixture.kv.clone(), fixture, "u-1");
     let (config, watched) = open(store, &own_keys).await?;
     let ids: Vec<String> = [&own_keys, &foreign_keys]
@@ -151,6 +152,7 @@ async fn document_with_an_unreadable_sealed_value_is_rejected(fixture: &Fixture)
     let [own, other] = &ids[..] else {
         anyhow::bail!("{ids:?}");
     };
+
     let moved = own_keys.seal(&main_document(fixture)?, "limits.other", "7")?;
     let wrong = [
         (
@@ -162,6 +164,7 @@ async fn document_with_an_unreadable_sealed_value_is_rejected(fixture: &Fixture)
             format!("limits.rate cannot be decrypted with the key \"{own}\""),
         ),
     ];
+
     for (n, (change, why)) in wrong.into_iter().enumerate() {
         let version = n as u64 + 2;
         center.publish(&name, change, ExpectedVersion::Any).await?;
@@ -174,15 +177,18 @@ async fn document_with_an_unreadable_sealed_value_is_rejected(fixture: &Fixture)
             ListenerOutcome::Rejected,
         )
         .await?;
+
         let listeners = center.listeners(name.app()).await?;
         let error = &listeners["u-1"]["main.toml"].error;
         ensure!(error.contains(&why), "{error}");
         ensure!(watched.load().rate == 5);
     }
+
     center
         .publish(&name, sealed(&own_keys, fixture, 6)?, ExpectedVersion::Any)
         .await?;
     wait_for_rate(&watched, 6).await?;
+
     // A process that starts without the key fails, and does not start with another value.
     let store = options(fixture.kv.clone(), fixture, "u-2");
     let error = open(store, &Keyring::default()).await.err();

@@ -42,11 +42,14 @@ async fn configuration_survives_an_older_backup(store: &mut DedicatedStore) -> R
     let name = main_document(&fixture)?;
     center.publish(&name, rate(1), ExpectedVersion::Any).await?;
     store.back_up().await?;
+
     let config = open(options(fixture.kv.clone(), &fixture, "u-1")).await?;
     let watched = config.watch::<Limits>("limits")?;
+
     for n in 2..=5 {
         center.publish(&name, rate(n), ExpectedVersion::Any).await?;
     }
+
     wait_for_rate(&watched, 5).await?;
     store.restore()?;
     store.restart().await?;
@@ -55,6 +58,7 @@ async fn configuration_survives_an_older_backup(store: &mut DedicatedStore) -> R
         watched.load().rate == 5,
         "an older version replaced a newer one"
     );
+
     // New publications apply, even though their version numbers are lower.
     center
         .publish(&name, rate(7), ExpectedVersion::Version(1))
@@ -85,22 +89,26 @@ async fn event_streams_notice_an_older_backup(store: &mut DedicatedStore) -> Res
     let api = Api::new(&store.fixture())?;
     api.publish(1).await?;
     store.back_up().await?;
+
     let response = api.send("GET", "/events", &[], None).await?;
     let mut body = response.into_body();
     events(&mut body, 1).await?;
     for n in 2..=5 {
         api.publish(n).await?;
     }
+
     let seen = events(&mut body, 4).await?;
     ensure!(seen[3].2["version"] == 5, "{seen:?}");
     store.restore()?;
     store.restart().await?;
+
     let restored = events(&mut body, 1).await?;
     ensure!(
         restored[0].1 == "documents" && restored[0].2["main.toml"]["version"] == 1,
         "{restored:?}"
     );
     api.publish(7).await?;
+
     let published = events(&mut body, 1).await?;
     ensure!(published[0].2["version"] == 2, "{published:?}");
     Ok(())
@@ -109,17 +117,20 @@ async fn event_streams_notice_an_older_backup(store: &mut DedicatedStore) -> Res
 async fn event_streams_notice_a_wiped_store(store: &mut DedicatedStore) -> Result<()> {
     let api = Api::new(&store.fixture())?;
     api.publish(1).await?;
+
     let response = api.send("GET", "/events", &[], None).await?;
     let mut body = response.into_body();
     events(&mut body, 1).await?;
     store.wipe()?;
     store.restart().await?;
+
     let wiped = events(&mut body, 1).await?;
     ensure!(
         wiped[0].1 == "documents" && wiped[0].2 == serde_json::json!({}),
         "{wiped:?}"
     );
     api.publish(1).await?;
+
     let published = events(&mut body, 1).await?;
     ensure!(published[0].1 == "published", "{published:?}");
     Ok(())

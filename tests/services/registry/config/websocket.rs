@@ -162,11 +162,13 @@ async fn websocket_resumes_within_a_revision(fixture: &Fixture) -> Result<()> {
     let client = Client::start(&program, &api, at, &before, &[])?;
     let messages = client.messages(1).await?;
     ensure!(id(&messages[0])? == format!("{revision}.1"), "{messages:?}");
+
     // The client disconnects after the first event of the transaction.
     drop(client);
     api.publish(1).await?;
     let [one, two] = TXN_DOCUMENTS;
     ensure!(messages[0]["data"]["doc"] == one, "{messages:?}");
+
     let query = format!("?last-event-id={revision}.1");
     let header = format!("Last-Event-ID={revision}.1");
     for client in [
@@ -209,10 +211,12 @@ async fn connect_without_reading(api: &Api, at: SocketAddr) -> Result<TcpStream>
         api.app
     );
     stream.write_all(handshake.as_bytes()).await?;
+
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(timeout(STEP_TIMEOUT, stream.read_u8()).await??);
     }
+
     let head = String::from_utf8_lossy(&head);
     ensure!(head.starts_with("HTTP/1.1 101 "), "{head}");
     // The response to the example key of RFC 6455.
@@ -240,6 +244,7 @@ async fn client_that_reads_nothing_is_disconnected(fixture: &Fixture) -> Result<
     const LETTER: char = '~';
     // More data than the kernel buffers for one connection.
     const PUBLICATIONS_MAX: usize = 5000;
+
     let api = Api::new(fixture)?;
     let serving = listen(&api).await?;
     let at = serving.address();
@@ -247,6 +252,7 @@ async fn client_that_reads_nothing_is_disconnected(fixture: &Fixture) -> Result<
     let response = api.send("GET", "/events", &[], None).await?;
     let mut others = response.into_body();
     events(&mut others, 1).await?;
+
     let end = silent_client.local_addr()?;
     let mut messages = 0;
     while is_open(at, end)? {
@@ -254,6 +260,7 @@ async fn client_that_reads_nothing_is_disconnected(fixture: &Fixture) -> Result<
             messages < PUBLICATIONS_MAX,
             "the client was not disconnected"
         );
+
         let change = Change {
             content: "a = 1".into(),
             comment: LETTER.to_string().repeat(COMMENT_BYTES),
@@ -262,11 +269,13 @@ async fn client_that_reads_nothing_is_disconnected(fixture: &Fixture) -> Result<
         api.center
             .publish(&api.name, change, ExpectedVersion::Any)
             .await?;
+
         // A client that reads still receives every event.
         events(&mut others, 1).await?;
         messages += 1;
     }
     ensure!(messages > 0);
+
     let mut taken = 0;
     let mut buffer = vec![0; 64 << 10];
     loop {
@@ -278,6 +287,7 @@ async fn client_that_reads_nothing_is_disconnected(fixture: &Fixture) -> Result<
             }
         }
     }
+
     let events = taken / COMMENT_BYTES;
     println!("{messages} events published, {events} buffered for the client that reads nothing");
     ensure!(

@@ -114,6 +114,7 @@ async fn other_libraries_discover_catena_registrations(interop: &InteropFixture)
     let registration = interop.register().await?;
     let foreign = interop.discover()?;
     wait_for_line(&foreign, &interop.line(&[&registration.instance()])).await?;
+
     registration
         .update(|instance| {
             instance.endpoints = vec!["grpc://10.0.0.77:50051".parse().expect("an endpoint")];
@@ -122,6 +123,7 @@ async fn other_libraries_discover_catena_registrations(interop: &InteropFixture)
         })
         .await?;
     wait_for_line(&foreign, &interop.line(&[&registration.instance()])).await?;
+
     // The other layouts have no draining state, so the instance is removed from them.
     registration.drain(Duration::ZERO).await?;
     wait_for_line(&foreign, "[]").await?;
@@ -155,6 +157,7 @@ fn register_on_own_runtime(interop: &InteropFixture) -> Result<(Registration, ru
                 layouts: vec![interop.layout()],
                 ..RegisterOptions::default()
             };
+
             let registration = process.block_on(async {
                 let registration = interop
                     .fixture
@@ -176,6 +179,7 @@ async fn other_libraries_see_registrations_return(interop: &InteropFixture) -> R
     let foreign = interop.discover()?;
     let expected = interop.line(&[&registration.instance()]);
     wait_for_line(&foreign, &expected).await?;
+
     let before = foreign.output().lines().count();
     interop.fixture.kv.lease_revoke(lease).await?;
     wait_until(
@@ -197,6 +201,7 @@ async fn other_libraries_see_registrations_return(interop: &InteropFixture) -> R
 async fn catena_discovers_registrations_of_other_libraries(interop: &InteropFixture) -> Result<()> {
     let mut watcher = interop.fixture.watch().await?;
     wait_for_ids(&mut watcher, &[]).await?;
+
     let mut foreign = interop.register_foreign().await?;
     let at = |address: &str| {
         let expected = format!("grpc://{address}");
@@ -205,11 +210,13 @@ async fn catena_discovers_registrations_of_other_libraries(interop: &InteropFixt
     let change = wait_for_change(&mut watcher, FOREIGN_ADDRESS, at(FOREIGN_ADDRESS)).await?;
     check_foreign_metadata(interop, &change.all[0])?;
     foreign.write_stdin(&format!("{NEW_FOREIGN_ADDRESS}\n"))?;
+
     let change =
         wait_for_change(&mut watcher, NEW_FOREIGN_ADDRESS, at(NEW_FOREIGN_ADDRESS)).await?;
     check_foreign_metadata(interop, &change.all[0])?;
     foreign.close_stdin();
     wait_for_ids(&mut watcher, &[]).await?;
+
     let (code, printed) = foreign.wait().await?;
     ensure!(code == 0, "{code}: {printed}");
     Ok(())
@@ -279,23 +286,27 @@ async fn other_libraries_discover_services_of_the_binary(interop: &InteropFixtur
         "--user-database=store:",
         &format!("--endpoints={store}"),
     ])?;
+
     let table = binary.wait_for_output("user ").await?;
     let address = table.lines().find_map(|line| {
         let (_, address) = line.strip_prefix("user ")?.split_once("grpc://")?;
         address.split_whitespace().next()
     });
     let address = address.with_context(|| format!("no address in {table}"))?;
+
     let name = match interop.other_library {
         RegistryLibrary::Kratos | RegistryLibrary::GrpcNaming => "user",
         RegistryLibrary::GoZero => "user.rpc",
     };
     let foreign = interop.run(&["discover", name])?;
     wait_until_shown(&foreign, address, true).await?;
+
     let registry = Registry::new(interop.fixture.kv.clone(), RegistryOptions::default())?;
     let known = registry.instances(&ServiceName::new("user")?).await?;
     let instances = known.instances.iter();
     let same = instances.filter(|instance| instance.endpoints[0].address() == address);
     ensure!(same.count() == 1, "{known:?}");
+
     // Dropping the program kills it. Then its lease expires, with all keys.
     drop(binary);
     wait_until_shown(&foreign, address, false).await

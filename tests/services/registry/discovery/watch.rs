@@ -63,6 +63,7 @@ async fn first_change_has_all_instances(fixture: &Fixture) -> Result<()> {
 async fn changes_list_added_updated_and_removed_instances(fixture: &Fixture) -> Result<()> {
     let mut watcher = fixture.watch().await?;
     next(&mut watcher).await?;
+
     let revision = fixture.put(&key(fixture, "1"), "h:1").await?;
     let change = next(&mut watcher).await?;
     ensure!(
@@ -71,11 +72,13 @@ async fn changes_list_added_updated_and_removed_instances(fixture: &Fixture) -> 
     );
     ensure!(change.revision >= revision && change.added[0].revision == revision);
     fixture.put(&key(fixture, "1"), "h:2").await?;
+
     let change = next(&mut watcher).await?;
     let (old, new) = &change.updated[0];
     let addresses = [old, new].map(|instance| instance.endpoints[0].address());
     ensure!(addresses == ["h:1", "h:2"] && change.added.is_empty());
     fixture.delete(&key(fixture, "1")).await?;
+
     let change = next(&mut watcher).await?;
     ensure!(change.removed.len() == 1 && change.all.is_empty() && !change.stale);
     Ok(())
@@ -140,6 +143,7 @@ async fn service_with_a_longer_name_is_not_included(fixture: &Fixture) -> Result
         let key = layout.key(fixture.namespace(), &other, 7);
         fixture.put(&key, &layout.value(&other)).await?;
     }
+
     let registry = fixture.registry()?;
     ensure!(
         registry
@@ -187,6 +191,7 @@ async fn slow_watcher_sees_the_latest_state(fixture: &Fixture) -> Result<()> {
     let mut slow = registry.watch(&fixture.service).await?;
     let mut fast = registry.watch(&fixture.service).await?;
     next(&mut slow).await?;
+
     for number in 1..=5 {
         fixture
             .put(&key(fixture, "1"), &format!("h:{number}"))
@@ -199,6 +204,7 @@ async fn slow_watcher_sees_the_latest_state(fixture: &Fixture) -> Result<()> {
         })
         .await?;
     }
+
     let change = next(&mut slow).await?;
     ensure!(change.added.len() == 1 && change.updated.is_empty());
     ensure!(change.all[0].endpoints[0].port == 5);
@@ -252,8 +258,10 @@ async fn snapshots_use_the_watched_state(fixture: &Fixture) -> Result<()> {
 /// store.
 async fn watcher_converges_after_random_changes(fixture: &Fixture) -> Result<()> {
     const STEPS: u32 = 150;
+
     let seed = rand::random();
     println!("{}: seed {seed}", fixture.service);
+
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut watcher = fixture.watch().await?;
     let mut expected = BTreeMap::new();
@@ -274,6 +282,7 @@ async fn watcher_converges_after_random_changes(fixture: &Fixture) -> Result<()>
             }
         }
     }
+
     // A last change, so that there is one to wait for.
     fixture.put(&key(fixture, "end"), "h:1").await?;
     expected.insert("end".to_owned(), "h:1".to_owned());
@@ -290,6 +299,7 @@ async fn thousand_instances_are_watched(fixture: &Fixture) -> Result<()> {
     const INSTANCES: u16 = 1000;
     // etcd allows 128 operations in a transaction.
     const AT_ONCE: usize = 100;
+
     let mut watcher = fixture.watch().await?;
     let numbers: Vec<u16> = (0..INSTANCES).collect();
     for numbers in numbers.chunks(AT_ONCE) {
@@ -306,10 +316,12 @@ async fn thousand_instances_are_watched(fixture: &Fixture) -> Result<()> {
             })
             .await?;
     }
+
     let all = |change: &catena_registry::Change| change.all.len() == usize::from(INSTANCES);
     wait_for_change(&mut watcher, "all", all).await?;
     let start = tokio::time::Instant::now();
     fixture.delete(&fixture.native_key(7)).await?;
+
     let change = next(&mut watcher).await?;
     println!(
         "latency of a change with a thousand instances: {:?}",

@@ -81,6 +81,7 @@ async fn history_names_the_account(fixture: &Fixture) -> Result<()> {
     for kind in ["ConfigPublish", "ConfigRemove"] {
         ann.call(kind, document(publication.clone())).await?;
     }
+
     let bob = gateway.connect_with("bob", "admin").await?;
     let token = bob.token.as_deref().context("a token")?;
     let path = format!(
@@ -89,6 +90,7 @@ async fn history_names_the_account(fixture: &Fixture) -> Result<()> {
     for method in ["POST", "DELETE"] {
         gateway.send(method, &path).await?;
     }
+
     let name = DocumentName::new(fixture.namespace(), "shop", "a.yaml")?;
     let mut authors = Vec::new();
     for entry in ConfigCenter::new(gateway.app.kv())
@@ -103,6 +105,7 @@ async fn history_names_the_account(fixture: &Fixture) -> Result<()> {
         );
         authors.push(entry.shown_author());
     }
+
     ensure!(
         authors
             == [
@@ -237,6 +240,7 @@ async fn access_rules_apply_to_grpc_too(fixture: &Fixture) -> Result<()> {
     let publication = document(json!({"content": "a: 1"}));
     let limited = gateway.connect_with("limited", "nacos:*").await?;
     ensure!(is_refused(&limited, "ConfigPublish", publication.clone()).await?);
+
     let publisher = gateway.connect_with("publisher", "publishers").await?;
     publisher.ok("ConfigPublish", publication).await?;
     gateway
@@ -244,6 +248,7 @@ async fn access_rules_apply_to_grpc_too(fixture: &Fixture) -> Result<()> {
         .await?
         .ok("ServiceQuery", subscription("shop"))
         .await?;
+
     ensure!(
         gateway
             .send("GET", "/v1/ns/instance/list?serviceName=shop")
@@ -314,6 +319,7 @@ async fn access_rules_apply_to_later_versions_and_to_passwords(fixture: &Fixture
     let (gateway, _dir) = start(fixture, rules).await?;
     gateway.create_account("ann", "nacos:*").await?;
     gateway.create_account("bob", "deploy").await?;
+
     let instance = "/v3/client/ns/instance?serviceName=shop&ip=127.0.0.1&port=1";
     for (name, password, expected) in [
         ("ann", "secret", 403),
@@ -328,6 +334,7 @@ async fn access_rules_apply_to_later_versions_and_to_passwords(fixture: &Fixture
             .await?;
         ensure!(status == expected, "{name}: {body}");
     }
+
     for (query, expected) in [
         ("search=blur", 401),
         ("exportV2=true", 401),
@@ -344,8 +351,10 @@ async fn access_rules_apply_to_later_versions_and_to_passwords(fixture: &Fixture
             "{query}"
         );
     }
+
     let history = "/v2/cs/history/list?group=SHOP&dataId=a";
     ensure!(gateway.send("GET", history).await?.0 == 401);
+
     // ann:secret
     let basic = [("authorization", "Basic YW5uOnNlY3JldA==")];
     let response = framework::http_request_with(

@@ -37,11 +37,13 @@ impl Gateway {
             .drain_delay(Duration::ZERO);
         let app = App::with_store(fixture.kv.clone(), settings.namespace(fixture.namespace()))?;
         let server = Server::new(&app, ConfigCenter::new(app.kv()), vec!["gateway"]);
+
         let mut addresses = Vec::new();
         for service in [server.http(), server.grpc()] {
             let running = app.start(service.listen("127.0.0.1:0", "--listen")).await?;
             addresses.push(running.address().to_string());
         }
+
         let [http, grpc] = addresses.try_into().ok().context("two ports")?;
         Ok(Self {
             app,

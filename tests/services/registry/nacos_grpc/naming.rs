@@ -203,12 +203,14 @@ async fn instances_return_after_their_lease_is_lost(fixture: &Fixture) -> Result
     let client = gateway.connect().await?;
     client.ok("Instance", registration("shop", 1)).await?;
     fixture.wait_for_key(&key(fixture, 1), true).await?;
+
     let lease = fixture
         .get(&key(fixture, 1))
         .await?
         .context("registered")?
         .lease;
     fixture.kv.lease_revoke(lease).await?;
+
     eventually("the instance has a new lease", STEP_TIMEOUT, async || {
         let written = fixture.get(&key(fixture, 1)).await?;
         written

@@ -106,11 +106,13 @@ async fn documents_are_stored_unchanged(fixture: &Fixture) -> Result<()> {
 
 async fn large_documents_keep_their_history(fixture: &Fixture) -> Result<()> {
     const BYTES_MAX: usize = 1500 << 10;
+
     let gateway = Gateway::start(fixture).await?;
     let (client, center) = (
         gateway.connect().await?,
         ConfigCenter::new(gateway.app.kv()),
     );
+
     let name = DocumentName::new(fixture.namespace(), "SHOP", "a.yaml")?;
     let publication = |bytes| document(json!({"content": "a".repeat(bytes)}));
     ensure!(
@@ -120,12 +122,14 @@ async fn large_documents_keep_their_history(fixture: &Fixture) -> Result<()> {
             == 413
     );
     client.ok("ConfigPublish", publication(BYTES_MAX)).await?;
+
     // As after a crash between the two writes of the publication.
     let history = catena_client::request::delete_prefix(format!(
         "/config-history/v1/{}/",
         fixture.namespace()
     ));
     ensure!(fixture.kv.delete_range(history).await?.deleted == 1);
+
     client.ok("ConfigRemove", document(json!({}))).await?;
     ensure!(center.version(&name, 1).await?.content.len() == BYTES_MAX);
     Ok(())
@@ -139,12 +143,14 @@ async fn tools_find_what_they_look_for(fixture: &Fixture) -> Result<()> {
             .succeeds("POST", &format!("{document}&content=a&{fields}"))
             .await?;
     }
+
     gateway
         .succeeds(
             "POST",
             &format!("{SHOP}&metadata=preserved.heart.beat.timeout=300000"),
         )
         .await?;
+
     for (path, expected) in [
         ("/", "OK"),
         ("/v1/console/server/state", "standalone_mode"),
@@ -168,6 +174,7 @@ async fn consumers_are_listed_but_get_no_requests(fixture: &Fixture) -> Result<(
     client.ok("Instance", registration("shop", 0)).await?;
     client.ok("SubscribeService", subscription("shop")).await?;
     pushed_ports(&mut client, &[0]).await?;
+
     let found = fixture
         .registry()?
         .instances(&ServiceName::new("shop")?)
@@ -245,6 +252,7 @@ async fn instances_are_checked_and_overrides_expire(fixture: &Fixture) -> Result
 async fn overrides_outlast_a_registration(gateway: &Gateway) -> Result<()> {
     let (service, mut caller) = (gateway.connect().await?, gateway.connect().await?);
     ensure!(gateway.send("PUT", &format!("{SHOP}&weight=2")).await?.0 == 404);
+
     service.ok("Instance", registration("shop", 1)).await?;
     caller.ok("SubscribeService", subscription("shop")).await?;
     pushed_ports(&mut caller, &[1]).await?;
@@ -255,6 +263,7 @@ async fn overrides_outlast_a_registration(gateway: &Gateway) -> Result<()> {
     gateway
         .succeeds("PUT", &format!("{SHOP}&enabled=false"))
         .await?;
+
     pushed_ports(&mut caller, &[]).await?;
     service.ok("Instance", registration("shop", 2)).await?;
     pushed_ports(&mut caller, &[2]).await?;

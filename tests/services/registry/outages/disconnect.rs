@@ -61,6 +61,7 @@ async fn short_disconnect_keeps_the_lease(fixture: &Fixture) -> Result<()> {
         .register(fixture.instance(1), RegisterOptions::default())
         .await?;
     let (lease, _) = wait_registered(&registration).await?;
+
     let mut watcher = process.registry.watch(&fixture.service).await?;
     wait_for_ids(&mut watcher, &["1"]).await?;
     process.switch.disconnect();
@@ -95,16 +96,19 @@ async fn readiness_follows_the_connection(fixture: &Fixture) -> Result<()> {
     let registration = process.register(fixture).await?;
     wait_registered(&registration).await?;
     process.switch.disconnect();
+
     let readiness = || process.registry.readiness();
     wait_until("the registry is not ready", STEP_TIMEOUT, async || {
         (!readiness().is_ready()).then_some(())
     })
     .await?;
     ensure!(readiness().reasons[0].contains(fixture.service.as_str()));
+
     wait_until("the store is down", STEP_TIMEOUT, async || {
         (!process.registry.is_store_up()).then_some(())
     })
     .await?;
+
     let mut metrics = String::new();
     process.registry.write_metrics(&mut metrics);
     ensure!(
@@ -112,6 +116,7 @@ async fn readiness_follows_the_connection(fixture: &Fixture) -> Result<()> {
         "{metrics}"
     );
     ensure!(metrics.contains("catena_registry_store_up 0"), "{metrics}");
+
     process.switch.connect(fixture.kv.clone());
     wait_until("the registry is ready", STEP_TIMEOUT, async || {
         (readiness().is_ready() && process.registry.is_store_up()).then_some(())
@@ -127,6 +132,7 @@ async fn update_while_disconnected_is_written_later(fixture: &Fixture) -> Result
     wait_for_state(&registration, "lost", is_lost).await?;
     registration.update(|instance| instance.weight = 5).await?;
     process.switch.connect(fixture.kv.clone());
+
     wait_registered(&registration).await?;
     ensure!(
         fixture
@@ -154,14 +160,17 @@ async fn known_instances_are_kept_and_marked_stale(fixture: &Fixture) -> Result<
     let mut watcher = process.registry.watch(&fixture.service).await?;
     let before = next(&mut watcher).await?;
     process.switch.disconnect();
+
     let stale = next(&mut watcher).await?;
     ensure!(
         stale.stale && stale.synced && Arc::ptr_eq(&stale.all, &before.all),
         "{stale:?}"
     );
+
     let snapshot = process.registry.instances(&fixture.service).await?;
     ensure!(snapshot.stale && snapshot.instances.len() == 1);
     process.switch.connect(fixture.kv.clone());
+
     let fresh = next(&mut watcher).await?;
     ensure!(
         !fresh.stale && Arc::ptr_eq(&fresh.all, &before.all),
@@ -189,6 +198,7 @@ async fn compaction_during_a_disconnect_causes_one_change(fixture: &Fixture) -> 
     let key = |id: &str| format!("/services/{}/{id}", fixture.service);
     fixture.put(&key("1"), "h:1").await?;
     fixture.put(&key("2"), "h:2").await?;
+
     let process = Process::new(fixture, fixture.options())?;
     let mut watcher = process.registry.watch(&fixture.service).await?;
     check_ids(&next(&mut watcher).await?, &["1", "2"])?;
@@ -198,6 +208,7 @@ async fn compaction_during_a_disconnect_causes_one_change(fixture: &Fixture) -> 
     fixture.put(&key("3"), "h:3").await?;
     fixture.compact().await?;
     process.switch.connect(fixture.kv.clone());
+
     let change = wait_for_change(&mut watcher, "another set of instances", |change| {
         ids(change) != ["1", "2"]
     })
@@ -214,6 +225,7 @@ async fn registration_starts_without_the_store(fixture: &Fixture) -> Result<()> 
     };
     let process = Process::new(fixture, options)?;
     process.switch.disconnect();
+
     let registration = process.register(fixture).await?;
     let waits = matches!(
         &*registration.state().borrow(),
@@ -223,12 +235,14 @@ async fn registration_starts_without_the_store(fixture: &Fixture) -> Result<()> 
         }
     );
     ensure!(waits);
+
     let mut watcher = process.registry.watch(&fixture.service).await?;
     let unknown = next(&mut watcher).await?;
     ensure!(!unknown.synced && unknown.stale && unknown.all.is_empty());
     ensure!(!process.registry.instances(&fixture.service).await?.synced);
     process.switch.connect(fixture.kv.clone());
     wait_registered(&registration).await?;
+
     let change = wait_for_ids(&mut watcher, &["1"]).await?;
     ensure!(change.synced && !change.stale);
     Ok(())
@@ -240,6 +254,7 @@ async fn start_without_the_store_uses_the_cache_file(fixture: &Fixture) -> Resul
         cold_file: Some(dir.path().join("known.json")),
         ..fixture.options()
     };
+
     let registration = fixture.register(1, &[Layout::Native]).await?;
     let former = Process::new(fixture, options.clone())?;
     ensure!(
@@ -251,10 +266,12 @@ async fn start_without_the_store_uses_the_cache_file(fixture: &Fixture) -> Resul
             .len()
             == 1
     );
+
     former.registry.close().await;
     drop(former);
     let process = Process::new(fixture, options)?;
     process.switch.disconnect();
+
     let mut watcher = process.registry.watch(&fixture.service).await?;
     let recalled = next(&mut watcher).await?;
     ensure!(
@@ -262,6 +279,7 @@ async fn start_without_the_store_uses_the_cache_file(fixture: &Fixture) -> Resul
         "{recalled:?}"
     );
     ensure!(recalled.all[0].epoch == registration.instance().epoch);
+
     let snapshot = process.registry.instances(&fixture.service).await?;
     ensure!(!snapshot.synced && snapshot.instances.len() == 1);
     process.switch.connect(fixture.kv.clone());
@@ -280,6 +298,7 @@ async fn cache_file_is_ignored_if_the_store_answers(fixture: &Fixture) -> Result
     };
     let key = format!("/services/{}/1", fixture.service);
     fixture.put(&key, "h:1").await?;
+
     let former = Process::new(fixture, options.clone())?;
     ensure!(
         former
@@ -290,9 +309,11 @@ async fn cache_file_is_ignored_if_the_store_answers(fixture: &Fixture) -> Result
             .len()
             == 1
     );
+
     former.registry.close().await;
     drop(former);
     fixture.delete(&key).await?;
+
     let process = Process::new(fixture, options)?;
     let mut watcher = process.registry.watch(&fixture.service).await?;
     let change = next(&mut watcher).await?;

@@ -89,8 +89,10 @@ async fn registrations_succeed_while_the_leader_fails(store: &mut DedicatedStore
         .await?;
         store.kill_leader().await
     };
+
     let (all, killed) = tokio::join!(registering, killing);
     killed?;
+
     let all = all?;
     let registered = check_all_registered(&fixture, &all).await?;
     let whole = |change: &catena_registry::Change| change.all.len() == usize::from(INSTANCES);
@@ -123,6 +125,7 @@ async fn leases_survive_leader_failures(store: &mut DedicatedStore) -> Result<()
     let registered = check_all_registered(&fixture, &all).await?;
     let seen = check_no_removal(fixture.watch().await?);
     let start = Instant::now();
+
     for _ in 0..LEADERS {
         store.kill_leader().await?;
         // A successful renewal shows that there is a new leader.
@@ -133,10 +136,12 @@ async fn leases_survive_leader_failures(store: &mut DedicatedStore) -> Result<()
         .await?;
         store.restart().await?;
     }
+
     // By then, each lease that the last leader did not renew has expired.
     tokio::time::sleep(2 * TTL).await;
     // The leases are the same, and the keys were not rewritten.
     ensure!(check_all_registered(&fixture, &all).await? == registered);
+
     println!(
         "{INSTANCES} leases of {TTL:?} survived {LEADERS} leader failures in {:?}",
         start.elapsed()

@@ -99,20 +99,24 @@ async fn registration_returns_after_a_long_outage(store: &mut DedicatedStore) ->
     let mut watcher = fixture.watch().await?;
     wait_for_ids(&mut watcher, &["1"]).await?;
     store.kill()?;
+
     let lost = |state: &RegistrationState| matches!(state, RegistrationState::Lost { attempt, .. } if *attempt > 1);
     wait_for_state(&registration, "lost", lost).await?;
     let change = wait_without_removal(&mut watcher, 1, |change| change.stale).await?;
     ensure!(change.all[0].epoch == registration.instance().epoch);
     store.restart().await?;
+
     let (lease, _) = wait_registered(&registration).await?;
     let kv = fixture
         .get(&fixture.native_key(1))
         .await?
         .context("the key exists")?;
     ensure!(kv.lease == lease);
+
     // By then, every lease from before the outage has expired.
     tokio::time::sleep(2 * SHORT_TTL).await;
     ensure!(fixture.get(&fixture.native_key(1)).await?.is_some());
+
     let snapshot = fixture.registry()?.instances(&fixture.service).await?;
     ensure!(snapshot.instances.len() == 1 && !snapshot.stale);
     Ok(())
@@ -124,21 +128,26 @@ async fn registrations_return_to_a_wiped_store(store: &mut DedicatedStore) -> Re
     for number in 0..30 {
         fixture.put("filler", &number.to_string()).await?;
     }
+
     let registration = register(&fixture, 1, Duration::from_secs(10)).await?;
     // An instance without a process that would register it again.
     fixture
         .put(&format!("/services/{}/lost", fixture.service), "h:9")
         .await?;
+
     let registry = fixture.registry()?;
     let mut watcher = registry.watch(&fixture.service).await?;
     let before = wait_for_ids(&mut watcher, &["1", "lost"]).await?;
+
     store.wipe()?;
     store.restart().await?;
     fixture.wait_for_key(&fixture.native_key(1), true).await?;
     wait_registered(&registration).await?;
     wait_for_reread(&registry, &fixture, before.revision).await?;
+
     let change = wait_without_removal(&mut watcher, 2, |change| change.stale).await?;
     ensure!(ids(&change) == ["1", "lost"]);
+
     // Deletions in the new history are applied.
     registration.deregister().await?;
     let change = wait_for_ids(&mut watcher, &["lost"]).await?;
@@ -150,16 +159,19 @@ async fn registrations_are_corrected_in_a_restored_store(store: &mut DedicatedSt
     let fixture = store.fixture();
     let old = register(&fixture, 1, Duration::from_secs(60)).await?;
     store.back_up().await?;
+
     let new = register(&fixture, 2, Duration::from_secs(60)).await?;
     old.update(|instance| instance.weight = 7).await?;
     for number in 0..30 {
         fixture.put("filler", &number.to_string()).await?;
     }
+
     let registry = fixture.registry()?;
     let mut watcher = registry.watch(&fixture.service).await?;
     let before = wait_for_ids(&mut watcher, &["1", "2"]).await?;
     store.restore()?;
     store.restart().await?;
+
     // The missing registration is written again, and the outdated value is corrected.
     fixture.wait_for_key(&fixture.native_key(2), true).await?;
     wait_until(
@@ -171,9 +183,11 @@ async fn registrations_are_corrected_in_a_restored_store(store: &mut DedicatedSt
         },
     )
     .await?;
+
     wait_registered(&new).await?;
     wait_for_reread(&registry, &fixture, before.revision).await?;
     drop(new);
+
     let change = wait_without_removal(&mut watcher, 1, |change| change.all.len() == 1).await?;
     ensure!(ids(&change) == ["1"]);
     Ok(())
@@ -185,18 +199,22 @@ async fn watcher_detects_a_restored_store(store: &mut DedicatedStore) -> Result<
     fixture
         .put(&format!("/services/{}/1", fixture.service), "h:1")
         .await?;
+
     let mut watcher = fixture.watch().await?;
     let before = wait_for_ids(&mut watcher, &["1"]).await?;
     store.restore()?;
     store.restart().await?;
+
     // Other writers quickly raise the revision above the last one that was watched.
     for number in 0..100 {
         if fixture.put("filler", &number.to_string()).await? > before.revision + 10 {
             break;
         }
     }
+
     let change = wait_without_removal(&mut watcher, 1, |change| change.stale).await?;
     ensure!(ids(&change) == ["1"]);
+
     fixture
         .put(&format!("/services/{}/2", fixture.service), "h:2")
         .await?;
@@ -216,6 +234,7 @@ async fn two_hundred_registrations_return_after_an_outage(
     // After a restart the store expires leases that are not renewed in time. This TTL leaves enough
     // time for all renewals on a busy machine.
     const TTL: Duration = Duration::from_secs(8);
+
     let fixture = store.fixture();
     let registry = fixture.registry()?;
     let mut watcher = fixture.watch().await?;
@@ -227,10 +246,12 @@ async fn two_hundred_registrations_return_after_an_outage(
         };
         registry.register(fixture.instance(number), options).await
     };
+
     let all = join_all((0..INSTANCES).map(register)).await;
     let all = all.into_iter().collect::<Result<Vec<_>, _>>()?;
     let count = |change: &Change| change.all.len() == usize::from(INSTANCES);
     wait_for_change(&mut watcher, "all", count).await?;
+
     // Watchers must never see fewer instances during the outage.
     let least = Arc::new(AtomicUsize::new(usize::MAX));
     let _following = tokio_util::task::AbortOnDropHandle::new(tokio::spawn({
@@ -241,22 +262,26 @@ async fn two_hundred_registrations_return_after_an_outage(
             }
         }
     }));
+
     store.kill()?;
     let lost = |state: &RegistrationState| matches!(state, RegistrationState::Lost { .. });
     for registration in &all {
         wait_for_state(registration, "lost", lost).await?;
     }
     store.restart().await?;
+
     let start = Instant::now();
     for registration in &all {
         wait_registered(registration).await?;
     }
+
     let back = start.elapsed();
     println!("{INSTANCES} registrations returned {back:?} after the store");
     ensure!(
         back <= latency_limit(RECOVERY_LIMIT),
         "the registrations returned only after {back:?}"
     );
+
     let keys = fixture
         .kv
         .range(request::get_prefix(format!(
@@ -265,6 +290,7 @@ async fn two_hundred_registrations_return_after_an_outage(
         )))
         .await?;
     ensure!(keys.count == i64::from(INSTANCES), "{}", keys.count);
+
     wait_until("the instances are up to date", STEP_TIMEOUT, async || {
         let snapshot = registry.instances(&fixture.service).await.ok()?;
         (!snapshot.stale && snapshot.instances.len() == usize::from(INSTANCES)).then_some(())
@@ -293,15 +319,18 @@ async fn writes_are_applied_at_most_once(store: &mut DedicatedStore) -> Result<(
             (done, unknown)
         }
     });
+
     for _ in 0..3 {
         let before = version(&fixture, 0).await?;
         version(&fixture, before + 1).await?;
         store.kill()?;
         store.restart().await?;
     }
+
     let before = version(&fixture, 0).await?;
     version(&fixture, before + 1).await?;
     stop.store(true, Ordering::Relaxed);
+
     let (done, unknown) = timeout(STEP_TIMEOUT, writer).await??;
     let version = version(&fixture, 0).await?;
     println!("{done} writes acknowledged, {unknown} with unknown outcome, {version} applied");
@@ -328,6 +357,7 @@ async fn watches_and_renewals_resume(store: &mut DedicatedStore) -> Result<()> {
     let ttl = Duration::from_secs(u64::try_from(lease.ttl)?);
     let keep_alive = KeepAlive::start(fixture.kv.clone(), lease.id, ttl);
     let mut state = keep_alive.state();
+
     let mut watcher = fixture.watch().await?;
     let mut expected = Vec::new();
     for number in 0..3 {
@@ -340,6 +370,7 @@ async fn watches_and_renewals_resume(store: &mut DedicatedStore) -> Result<()> {
         store.kill()?;
         store.restart().await?;
     }
+
     let renewed = fixture.kv.lease_renew(lease.id).await?;
     ensure!(renewed.ttl == lease.ttl && fixture.ttl(lease.id).await? > 0);
     ensure!(matches!(

@@ -61,6 +61,7 @@ async fn second_registration_waits_for_the_first(fixture: &Fixture) -> Result<()
     };
     ensure!(holder_epoch == Some(first.instance().epoch) && key == fixture.native_key(1));
     ensure!(epoch(fixture).await? == first.instance().epoch.to_string());
+
     first.deregister().await?;
     wait_registered(&second).await?;
     ensure!(epoch(fixture).await? == second.instance().epoch.to_string());
@@ -74,12 +75,14 @@ async fn second_registration_fails_with_on_conflict_fail(fixture: &Fixture) -> R
         .err()
         .context("an error")?;
     let error: Error = error.downcast()?;
+
     let holder = Some(first.instance().epoch);
     ensure!(
         matches!(&error, Error::Conflict { holder_epoch, .. } if *holder_epoch == holder),
         "{error}"
     );
     ensure!(error.reason() == "REGISTRATION_CONFLICT");
+
     // The lease that the failed registration was granted is not left attached to the key.
     let (lease, _) = wait_registered(&first).await?;
     let kv = fixture
@@ -134,6 +137,7 @@ async fn own_epoch_is_no_conflict(fixture: &Fixture) -> Result<()> {
         .register(first.instance(), with(OnConflict::Fail))
         .await?;
     let (now, _) = wait_registered(&again).await?;
+
     let kv = fixture
         .get(&fixture.native_key(1))
         .await?
@@ -148,12 +152,14 @@ async fn restarted_process_waits_for_its_old_lease(fixture: &Fixture) -> Result<
     let granted = fixture.kv.lease_grant(request::grant(2)).await?;
     let mut former = fixture.instance(1);
     former.epoch = catena_registry::Ulid::generate();
+
     let put = request::put(fixture.native_key(1), Layout::Native.value(&former));
     let put = PutRequest {
         lease: granted.id,
         ..put
     };
     fixture.kv.put(put).await?;
+
     let now = register(fixture, OnConflict::Wait).await?;
     wait_for_state(&now, "in conflict", is_conflict).await?;
     wait_registered(&now).await?;
@@ -166,6 +172,7 @@ async fn foreign_key_in_another_layout_is_a_conflict(fixture: &Fixture) -> Resul
     other.id = "1".to_owned();
     let key = fixture.key(Layout::Kratos, 1, 0);
     fixture.put(&key, &Layout::Kratos.value(&other)).await?;
+
     let options = RegisterOptions {
         layouts: vec![Layout::Native, Layout::Kratos],
         ..RegisterOptions::default()
@@ -179,6 +186,7 @@ async fn foreign_key_in_another_layout_is_a_conflict(fixture: &Fixture) -> Resul
         matches!(state, RegistrationState::Conflict { key: held, holder_epoch: None, .. } if held == key)
     );
     ensure!(fixture.get(&fixture.native_key(1)).await?.is_none());
+
     fixture.delete(&key).await?;
     wait_registered(&waiting).await?;
     Ok(())
@@ -213,6 +221,7 @@ async fn waiting_registration_writes_its_latest_state(fixture: &Fixture) -> Resu
         .update(|instance| instance.status = Status::Starting)
         .await?;
     first.deregister().await?;
+
     wait_registered(&second).await?;
     ensure!(
         fixture

@@ -58,6 +58,7 @@ async fn values_match_each_layout_exactly(fixture: &Fixture) -> Result<()> {
         (format!("{name}/{lease}"), "10.0.0.1:50051".to_owned()),
         (format!("/services/{name}/1"), "10.0.0.1:50051".to_owned()),
     ];
+
     for (key, value) in expected {
         ensure!(fixture.text(&key).await? == value, "{key}");
     }
@@ -100,12 +101,14 @@ async fn instances_in_different_layouts_are_merged(fixture: &Fixture) -> Result<
             .register(6, &[Layout::Plain, Layout::GoZero])
             .await?,
     );
+
     let snapshot = fixture.registry()?.instances(&fixture.service).await?;
     let addresses: BTreeSet<_> = snapshot
         .instances
         .iter()
         .map(|instance| instance.endpoints[0].address())
         .collect();
+
     let expected: BTreeSet<_> = (1..=6)
         .map(|number| format!("10.0.0.{number}:50051"))
         .collect();
@@ -120,6 +123,7 @@ async fn go_zero_key_changes_with_the_lease(fixture: &Fixture) -> Result<()> {
     let registration = fixture.register(1, &[Layout::GoZero]).await?;
     let (lease, _) = wait_registered(&registration).await?;
     fixture.kv.lease_revoke(lease).await?;
+
     let state = wait_for_state(
         &registration,
         "on another lease",
@@ -129,6 +133,7 @@ async fn go_zero_key_changes_with_the_lease(fixture: &Fixture) -> Result<()> {
     let RegistrationState::Registered { lease: now, .. } = state else {
         anyhow::bail!("{state:?}");
     };
+
     ensure!(
         fixture
             .get(&fixture.key(Layout::GoZero, 1, now))
@@ -167,6 +172,7 @@ async fn starting_instance_has_no_keys_in_foreign_layouts(fixture: &Fixture) -> 
     };
     let registration = fixture.registry()?.register(starting, options).await?;
     wait_registered(&registration).await?;
+
     let kratos = fixture.key(Layout::Kratos, 1, 0);
     ensure!(fixture.get(&fixture.native_key(1)).await?.is_some());
     ensure!(fixture.get(&kratos).await?.is_none());
@@ -186,10 +192,12 @@ async fn kratos_value_is_discovered(fixture: &Fixture) -> Result<()> {
     fixture
         .put(&format!("/microservices/{name}/Host-7"), &value)
         .await?;
+
     let change = wait_for_ids(&mut watcher, &["Host-7"]).await?;
     let instance = &change.all[0];
     ensure!((instance.weight, instance.version.as_str()) == (30, "v2"));
     ensure!(instance.metadata["k"] == "<v>" && instance.metadata.len() == 1);
+
     let endpoints: Vec<_> = instance.endpoints.iter().map(ToString::to_string).collect();
     ensure!(endpoints == ["http://10.1.1.1:8000", "grpcs://10.1.1.1:9000"]);
     Ok(())
@@ -248,6 +256,7 @@ async fn unreadable_values_are_skipped_and_counted(fixture: &Fixture) -> Result<
     ] {
         fixture.put(&key, "{nonsense").await?;
     }
+
     let _registration = fixture.register(2, &[Layout::Native]).await?;
     let registry = fixture.registry()?;
     let snapshot = registry.instances(name).await?;
@@ -255,16 +264,19 @@ async fn unreadable_values_are_skipped_and_counted(fixture: &Fixture) -> Result<
         snapshot.skipped == 4 && snapshot.instances.len() == 1,
         "{snapshot:?}"
     );
+
     let mut metrics = String::new();
     registry.write_metrics(&mut metrics);
     let line = format!("catena_discovery_skipped_values{{service=\"{name}\"}} 4");
     ensure!(metrics.contains(&line), "{metrics}");
+
     // A value counts as soon as it is readable.
     let mut watcher = registry.watch(name).await?;
     next(&mut watcher).await?;
     fixture
         .put(&format!("/services/{name}/1"), "10.0.0.9:80")
         .await?;
+
     let change = next(&mut watcher).await?;
     ensure!(ids(&change) == ["1", "2"], "{change:?}");
     Ok(())

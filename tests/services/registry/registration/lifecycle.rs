@@ -114,14 +114,17 @@ async fn closed_registry_deletes_its_registrations(fixture: &Fixture) -> Result<
         .register(fixture.instance(1), RegisterOptions::default())
         .await?;
     wait_registered(&one).await?;
+
     let mut watcher = registry.watch(&fixture.service).await?;
     next(&mut watcher).await?;
     registry.close().await;
     ensure!(fixture.get(&fixture.native_key(1)).await?.is_none());
+
     let mut state = one.state();
     state
         .wait_for(|state| *state == RegistrationState::Deregistered)
         .await?;
+
     let ended = loop {
         if let Err(error) = watcher.next().await {
             break error;
@@ -137,6 +140,7 @@ async fn update_is_written(fixture: &Fixture) -> Result<()> {
         .register(1, &[Layout::Native, Layout::Kratos])
         .await?;
     let (lease, _) = wait_registered(&registration).await?;
+
     registration
         .update(|instance| {
             instance.weight = 7;
@@ -145,6 +149,7 @@ async fn update_is_written(fixture: &Fixture) -> Result<()> {
                 .insert("color".to_owned(), "green".to_owned());
         })
         .await?;
+
     for layout in [Layout::Native, Layout::Kratos] {
         let kv = fixture
             .get(&fixture.key(layout, 1, 0))
@@ -204,6 +209,7 @@ async fn lease_is_renewed_beyond_its_ttl(fixture: &Fixture) -> Result<()> {
         ttl: Duration::from_secs(4),
         ..RegisterOptions::default()
     };
+
     let registration = fixture
         .registry()?
         .register(fixture.instance(1), options)
@@ -275,6 +281,7 @@ async fn revoked_lease_is_replaced(fixture: &Fixture) -> Result<()> {
         |state| matches!(state, RegistrationState::Registered { lease: now, .. } if *now != lease),
     )
     .await?;
+
     let (now, _) = wait_registered(&registration).await?;
     let kv = fixture
         .get(&fixture.native_key(1))
@@ -320,12 +327,14 @@ async fn invalid_instances_are_refused(fixture: &Fixture) -> Result<()> {
     let registry = fixture.registry()?;
     let mut without_endpoint = fixture.instance(1);
     without_endpoint.endpoints.clear();
+
     let mut too_heavy = fixture.instance(1);
     too_heavy.weight = 10_001;
     let none = RegisterOptions {
         layouts: Vec::new(),
         ..RegisterOptions::default()
     };
+
     for (instance, options) in [
         (without_endpoint, RegisterOptions::default()),
         (too_heavy, RegisterOptions::default()),
@@ -359,6 +368,7 @@ async fn one_process_registers_a_hundred_instances(fixture: &Fixture) -> Result<
             )
             .await
     };
+
     let all = futures_util::future::join_all((0..100).map(register)).await;
     let all = all.into_iter().collect::<Result<Vec<_>, _>>()?;
     for registration in &all {
@@ -373,12 +383,14 @@ async fn one_process_registers_a_hundred_instances(fixture: &Fixture) -> Result<
 async fn readiness_and_metrics_report_the_state(fixture: &Fixture) -> Result<()> {
     let registry = fixture.registry()?;
     ensure!(registry.readiness().is_ready());
+
     let registration = registry
         .register(fixture.instance(1), RegisterOptions::default())
         .await?;
     wait_registered(&registration).await?;
     registry.instances(&fixture.service).await?;
     ensure!(registry.readiness().is_ready() && registry.is_store_up());
+
     let mut metrics = String::new();
     registry.write_metrics(&mut metrics);
     let service = &fixture.service;
@@ -396,11 +408,13 @@ async fn readiness_and_metrics_report_the_state(fixture: &Fixture) -> Result<()>
             "{line} in\n{metrics}"
         );
     }
+
     // A second registration of the same instance waits, and its registry is not ready.
     let other = fixture.registry()?;
     let waiting = other
         .register(fixture.instance(1), RegisterOptions::default())
         .await?;
+
     let conflict = |state: &RegistrationState| matches!(state, RegistrationState::Conflict { .. });
     wait_for_state(&waiting, "in conflict", conflict).await?;
     ensure!(!other.readiness().is_ready());

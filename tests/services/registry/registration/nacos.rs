@@ -248,10 +248,12 @@ async fn requests_that_cannot_work_are_refused(fixture: &Fixture) -> Result<()> 
             .await?;
         ensure!(error.contains(expected), "{query}: {error}");
     }
+
     gateway
         .send("PUT /instance/beat?serviceName=shop&beat=1", 400)
         .await?;
     gateway.send("GET /service/list?selector=a", 400).await?;
+
     let keys = request::get_prefix(format!("/registry/v1/{}/", fixture.namespace()));
     ensure!(fixture.kv.range(keys).await?.count == 0);
     Ok(())
@@ -268,10 +270,12 @@ async fn full_service_accepts_no_further_instance(fixture: &Fixture) -> Result<(
         };
         fixture.kv.txn(txn).await?;
     }
+
     gateway.send(&format!("POST /instance?{SHOP}"), 200).await?;
     let further = "POST /instance?serviceName=shop&ip=127.0.0.1&port=2";
     let error = gateway.send(further, 429).await?;
     ensure!(error.contains("limit of 1000 instances"), "{error}");
+
     gateway
         .send(&format!("POST /instance?{SHOP}&weight=2"), 200)
         .await?;

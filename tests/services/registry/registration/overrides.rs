@@ -35,6 +35,7 @@ async fn override_applies_until_cleared(fixture: &Fixture) -> Result<()> {
     let operator = fixture.registry()?;
     let mut watcher = fixture.watch().await?;
     wait_for_ids(&mut watcher, &["1"]).await?;
+
     let drained = Override {
         enabled: Some(false),
         weight: Some(10),
@@ -43,10 +44,12 @@ async fn override_applies_until_cleared(fixture: &Fixture) -> Result<()> {
     operator
         .set_override(&fixture.service, "1", drained)
         .await?;
+
     let change = next(&mut watcher).await?;
     let now = &change.updated[0].1;
     ensure!((now.enabled, now.weight, now.status) == (false, 10, Status::Draining));
     operator.clear_override(&fixture.service, "1").await?;
+
     let change = next(&mut watcher).await?;
     ensure!(change.all[0].is_callable() && change.all[0].weight == 100);
     Ok(())
@@ -73,12 +76,14 @@ async fn override_applies_in_every_layout(fixture: &Fixture) -> Result<()> {
     fixture
         .put(&format!("{}/77", fixture.service), "10.9.9.8:80")
         .await?;
+
     let operator = fixture.registry()?;
     for id in ["x", "77"] {
         operator
             .set_override(&fixture.service, id, with_weight(3))
             .await?;
     }
+
     let snapshot = operator.instances(&fixture.service).await?;
     ensure!(snapshot.instances.len() == 2);
     ensure!(
@@ -98,6 +103,7 @@ async fn manually_written_override_is_applied(fixture: &Fixture) -> Result<()> {
         fixture.service
     );
     fixture.put(&key, r#"{"enabled":false}"#).await?;
+
     let mut watcher = fixture.watch().await?;
     wait_for_change(&mut watcher, "disabled", |change| {
         change
@@ -106,6 +112,7 @@ async fn manually_written_override_is_applied(fixture: &Fixture) -> Result<()> {
             .is_some_and(|one| !one.enabled && one.weight == 100)
     })
     .await?;
+
     // An unreadable override has no effect.
     fixture.put(&key, "nonsense").await?;
     wait_for_change(&mut watcher, "enabled", |change| change.all[0].enabled).await?;
@@ -116,6 +123,7 @@ async fn service_settings_are_watched(fixture: &Fixture) -> Result<()> {
     let operator = fixture.registry()?;
     let mut watcher = fixture.watch().await?;
     ensure!(*next(&mut watcher).await?.settings == ServiceSettings::default());
+
     let settings = ServiceSettings {
         panic_threshold: Some(0.5),
         lb: Some("p2c-ewma".to_owned()),
@@ -124,11 +132,13 @@ async fn service_settings_are_watched(fixture: &Fixture) -> Result<()> {
     };
     operator.set_settings(&fixture.service, &settings).await?;
     ensure!(*next(&mut watcher).await?.settings == settings);
+
     let key = format!(
         "/registry-service/v1/{}/{}",
         fixture.namespace(),
         fixture.service
     );
+
     let value = r#"{"panic_threshold":0.5,"lb":"p2c-ewma","subset":25}"#;
     ensure!(fixture.text(&key).await? == value);
     fixture.delete(&key).await?;
@@ -142,6 +152,7 @@ async fn services_are_listed(fixture: &Fixture) -> Result<()> {
         .await?;
     let other = ServiceName::new(&format!("{}-other", fixture.service))?;
     fixture.put(&format!("/services/{other}/1"), "h:1").await?;
+
     let services = fixture.registry()?.services().await?;
     let keys = |name: &ServiceName| {
         let found = services.iter().find(|info| info.name == *name);
@@ -164,6 +175,7 @@ async fn slots_are_the_lowest_free_numbers(fixture: &Fixture) -> Result<()> {
         ensure!(usize::try_from(held)? == number);
         slots.push(slot);
     }
+
     let expected = (0..)
         .zip(["a", "b", "c"])
         .map(|(slot, consumer)| Subscriber {
@@ -171,6 +183,7 @@ async fn slots_are_the_lowest_free_numbers(fixture: &Fixture) -> Result<()> {
             consumer: consumer.to_owned(),
         });
     ensure!(registry.subscribers(&fixture.service).await? == expected.collect::<Vec<_>>());
+
     let key = format!(
         "/registry-client/v1/{}/{}/1",
         fixture.namespace(),
@@ -190,6 +203,7 @@ async fn dropped_slot_is_released(fixture: &Fixture) -> Result<()> {
         left.is_empty().then_some(())
     })
     .await?;
+
     let second = registry.claim_slot(&fixture.service, "b");
     ensure!(
         second
@@ -205,11 +219,13 @@ async fn lost_slot_is_claimed_again(fixture: &Fixture) -> Result<()> {
     let registry = fixture.registry()?;
     let slot = registry.claim_slot(&fixture.service, "a");
     slot.number().wait_for(Option::is_some).await?;
+
     let key = format!(
         "/registry-client/v1/{}/{}/0",
         fixture.namespace(),
         fixture.service
     );
+
     let lease = fixture
         .get(&key)
         .await?
@@ -221,6 +237,7 @@ async fn lost_slot_is_claimed_again(fixture: &Fixture) -> Result<()> {
         (kv.lease != lease).then_some(())
     })
     .await?;
+
     // The lost lease does not affect registrations of the same process.
     let registration = registry
         .register(fixture.instance(1), RegisterOptions::default())

@@ -80,6 +80,7 @@ mod tests {
             (Code::DeadlineExceeded, "context deadline exceeded", false),
             (Code::Internal, "h2 protocol error", false),
         ];
+
         for (code, text, proved) in cases {
             let outcome = outcome_of(&Status::new(code, text));
             assert_eq!(

@@ -130,6 +130,7 @@ impl From<&Compare> for pb::Compare {
             ),
             Operand::Lease { lease } => (CompareTarget::Lease, TargetUnion::Lease(*lease)),
         };
+
         Self {
             result: pb::compare::CompareResult::from(compare.result).into(),
             target: target.into(),

@@ -24,10 +24,12 @@ fn completeness(history: &History, defects: &mut Vec<String>) {
         Some(Record::Meta(meta)) => defects.push(format!("format version {}", meta.v)),
         _ => defects.push("the first line is not `meta`".to_owned()),
     }
+
     let Some(Record::End(end)) = history.records.last() else {
         defects.push("the last line is not `end`: the file is cut short".to_owned());
         return;
     };
+
     let counted = End {
         ns: end.ns,
         lines: history.records.len() as u64,
@@ -54,12 +56,14 @@ fn operations(history: &History, defects: &mut Vec<String>) {
         {
             defects.push(format!("token {token:?} belongs to two operations"));
         }
+
         defects.extend(contradiction(operation));
         by_client
             .entry(operation.client)
             .or_default()
             .push(operation);
     }
+
     for (client, mut operations) in by_client {
         operations.sort_by_key(|operation| (operation.call_ns, operation.id));
         for pair in operations.windows(2) {
@@ -122,6 +126,7 @@ fn faults(history: &History, defects: &mut Vec<String>) {
             }
         }
     }
+
     let unended = open.into_iter().filter(|(_, count)| *count > 0);
     defects.extend(unended.map(|(name, _)| format!("fault {name} did not end")));
 }

@@ -73,6 +73,7 @@ fn field_to_file_form(fields: &mut Map<String, Json>, name: String) {
     let Some(Json::Object(mut inner)) = fields.remove(&name) else {
         return;
     };
+
     if let Some(bytes) = inner.remove(BASE64) {
         fields.insert(format!("{name}_b64"), bytes);
     } else if let Some(Json::Object(mut digest)) = inner.remove(DIGEST) {

@@ -47,6 +47,7 @@ impl From<Operation> for Line {
             Outcome::Fail(failure) => (Kind::Fail, Some(failure), None),
             Outcome::Unknown(failure) => (Kind::Unknown, failure, None),
         };
+
         let header = answer
             .as_ref()
             .map_or(Header::default(), |answer| answer.header);
@@ -94,6 +95,7 @@ impl TryFrom<Line> for Operation {
             Kind::Fail => Outcome::Fail(line.error.ok_or_else(|| missing("error"))?),
             Kind::Unknown => Outcome::Unknown(line.error),
         };
+
         Ok(Self {
             id: line.id,
             client: line.client,

@@ -76,10 +76,12 @@ impl Recorder {
             outcome: Outcome::Unknown(None),
             token,
         };
+
         // Long values are hashed before the lock is taken.
         operation.args.digest_values();
         let mut inner = self.inner.lock();
         inner.operations += 1;
+
         let id = inner.operations;
         operation.id = id;
         inner.open.insert(id, operation);

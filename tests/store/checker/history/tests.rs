@@ -38,6 +38,7 @@ fn put_with_its_response_is_one_line() {
         lease: 0x1f,
         ..Put::default()
     };
+
     let answer = Response {
         reply: Reply::Put(PutReply::default()),
         header: Header {
@@ -46,6 +47,7 @@ fn put_with_its_response_is_one_line() {
             member: Some(0xab),
         },
     };
+
     assert_eq!(
         line(operation(Args::Put(put), Outcome::Ok(answer))),
         concat!(
@@ -64,6 +66,7 @@ fn nested_transaction_with_unknown_outcome() {
         result: CompareResult::NotEqual,
         operand: Operand::Mod { mod_revision: 4 },
     };
+
     let inner = Args::Txn(Txn {
         failure: vec![Args::Delete(Delete {
             key: "d".into(),
@@ -71,6 +74,7 @@ fn nested_transaction_with_unknown_outcome() {
         })],
         ..Txn::default()
     });
+
     let txn = Args::Txn(Txn {
         compare: vec![compare],
         success: vec![inner],
@@ -129,6 +133,7 @@ fn every_reply_is_read_back() {
         version: 2,
         lease: -1,
     };
+
     let replies = [
         (Args::Compact(Compact::default()), Reply::Compact {}),
         (Args::LeaseRevoke(LeaseId { id: 1 }), Reply::LeaseRevoke {}),
@@ -157,6 +162,7 @@ fn every_reply_is_read_back() {
             }),
         ),
     ];
+
     let records = replies.into_iter().map(|(args, reply)| {
         let header = Header::default();
         operation(args, Outcome::Ok(Response { reply, header }))
@@ -176,10 +182,12 @@ fn watch_fault_and_process_records() {
             scope: Scope::Stream,
         },
     };
+
     assert_eq!(
         line(Record::Watch(watch)),
         r#"{"client":1,"endpoint":"m1","ev":"progress","ns":5,"revision":9,"scope":"stream","t":"watch","watch":2}"#
     );
+
     let fault = Fault {
         ns: 1,
         name: "pause".to_owned(),
@@ -188,10 +196,12 @@ fn watch_fault_and_process_records() {
         args: BTreeMap::new(),
         proof: None,
     };
+
     assert_eq!(
         line(Record::Fault(fault)),
         r#"{"args":{},"name":"pause","ns":1,"phase":"start","proof":null,"t":"fault","targets":["m1"]}"#
     );
+
     let process = ProcessRecord {
         ns: 1,
         name: "m1".to_owned(),
@@ -201,6 +211,7 @@ fn watch_fault_and_process_records() {
         incarnation: 1,
         exit: Some(137),
     };
+
     assert_eq!(
         line(Record::Proc(process)),
         concat!(

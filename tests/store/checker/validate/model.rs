@@ -125,6 +125,7 @@ impl<S: State> Run<'_, S> {
                     &self.holds(txn),
                     &reply.succeeded,
                 )?;
+
                 let branch = txn.branch(reply.succeeded);
                 self.same(
                     "the number of responses",
@@ -194,6 +195,7 @@ impl<S: State> Run<'_, S> {
                 ),
             });
         }
+
         let old = prev.clone().unwrap_or_default();
         let pair = Pair {
             key: put.key.clone(),
@@ -214,6 +216,7 @@ impl<S: State> Run<'_, S> {
                 put.lease
             },
         };
+
         self.changes.push(Change {
             kind: ChangeKind::Put,
             kv: pair.clone(),
@@ -284,6 +287,7 @@ pub(crate) fn condition_holds(compare: &Compare, pair: Option<&Pair>) -> bool {
         (Operand::Value { .. }, None) => return false,
         (Operand::Value { value }, Some(pair)) => order(&pair.value, value),
     };
+
     match compare.result {
         CompareResult::Equal => ordering == Ordering::Equal,
         CompareResult::NotEqual => ordering != Ordering::Equal,
@@ -313,11 +317,13 @@ fn ranges(get: &Get, pairs: Vec<Pair>, got: &GetReply) -> Result<(), String> {
             false => Err("pairs, although only their number was requested".to_owned()),
         };
     }
+
     let candidates = candidates(get, pairs);
     let more = get.limit > 0 && candidates.len() as i64 > get.limit;
     if got.more != more {
         return Err(format!("more: {} instead of {more}", got.more));
     }
+
     let expected = match more {
         true => &candidates[..usize::try_from(get.limit).unwrap_or(usize::MAX)],
         false => &candidates[..],
@@ -343,6 +349,7 @@ fn candidates(get: &Get, mut pairs: Vec<Pair>) -> Vec<Pair> {
             get.max_create_revision,
         )
     });
+
     if get.limit > 0 && get.sort_order == SortOrder::None && unfiltered(get) {
         pairs.truncate(
             usize::try_from(get.limit)
@@ -350,6 +357,7 @@ fn candidates(get: &Get, mut pairs: Vec<Pair>) -> Vec<Pair> {
                 .saturating_add(1),
         );
     }
+
     pairs.sort_by(|one, other| match get.sort_order {
         SortOrder::None | SortOrder::Ascend => by(get.sort_target, one, other),
         SortOrder::Descend => by(get.sort_target, other, one),
@@ -394,6 +402,7 @@ fn equal_pairs(get: &Get, expected: &[Pair], candidates: &[Pair], got: &[Pair]) 
     if get.sort_target == SortTarget::Key {
         return false;
     }
+
     let mut keys: Vec<_> = got.iter().map(|pair| &pair.key).collect();
     keys.sort();
     keys.dedup();

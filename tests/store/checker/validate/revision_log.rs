@@ -61,9 +61,11 @@ impl RevisionLog {
                 .defects
                 .push("no witness watched all keys".to_owned());
         }
+
         for witness in &witnesses {
             group_by_revision(witness, &mut received);
         }
+
         let last = received.keys().next_back().copied().unwrap_or(FIRST - 1);
         let mut log = Self {
             entries: Vec::new(),
@@ -79,6 +81,7 @@ impl RevisionLog {
             };
             log.entries.push(entry);
         }
+
         log.replay(problems);
         log
     }
@@ -137,6 +140,7 @@ fn wrong_counters(revision: i64, change: &Change, prev: Option<&Pair>) -> Option
             return Some(format!("{:?} was deleted, but did not exist", kv.key));
         }
     };
+
     let got = (kv.create_revision, kv.mod_revision, kv.version);
     (got != expected).then(|| {
         format!(
@@ -158,6 +162,7 @@ fn group_by_revision<'a>(witness: &WatchLog<'a>, received: &mut BTreeMap<i64, Ve
             changes.push(change);
         }
     }
+
     for (revision, (changes, ns)) in revisions {
         let variants = received.entry(revision).or_default();
         let equal = variants.iter_mut().find(|other| {
@@ -168,6 +173,7 @@ fn group_by_revision<'a>(witness: &WatchLog<'a>, received: &mut BTreeMap<i64, Ve
                     .zip(&changes)
                     .all(|(one, other)| same(one, other))
         });
+
         match equal {
             Some(variant) => {
                 variant.first_ns = variant.first_ns.min(ns);
@@ -196,6 +202,7 @@ fn merge(revision: i64, mut variants: Vec<Variant<'_>>, problems: &mut Problems)
             true => Guarantee::K1,
             false => Guarantee::H1,
         };
+
         let what = format!(
             "{} shows {}, {} shows {}",
             first.endpoint,
@@ -206,6 +213,7 @@ fn merge(revision: i64, mut variants: Vec<Variant<'_>>, problems: &mut Problems)
         let violation = Violation::new(guarantee, last.last_ns, what);
         problems.violations.push(violation.revision(revision));
     }
+
     let last = variants
         .pop()
         .expect("a revision is in the map only if a witness received it");

@@ -174,14 +174,17 @@ impl fmt::Display for Verdict {
         if self.passed() {
             return write!(f, "nothing wrong");
         }
+
         let counts: Vec<_> = self.violation_counts().into_iter().collect();
         writeln!(f, "{counts:?}")?;
         for defect in &self.defects {
             writeln!(f, "  invalid: {defect}")?;
         }
+
         for question in &self.undecided {
             writeln!(f, "  undecided: {question}")?;
         }
+
         for violation in self.violations.iter().take(SHOWN_MAX) {
             writeln!(f, "  {violation}")?;
         }

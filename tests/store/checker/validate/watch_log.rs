@@ -58,6 +58,7 @@ pub(super) fn watch_logs(history: &History) -> Vec<WatchLog<'_>> {
             logs.push(WatchLog::new(record, args));
             continue;
         }
+
         let whole_stream = WatchEvent::Progress {
             revision: 0,
             scope: Scope::Stream,
@@ -92,6 +93,7 @@ fn progress<'a>(
             .get(&record.watch)
             .map_or(&[][..], std::slice::from_ref),
     };
+
     for at in covered {
         let log = &mut logs[*at];
         // Only confirmed watches that have not ended. A watch that is still being created on this

@@ -111,6 +111,7 @@ impl<R: FnMut(u64) -> u64> Workload<R> {
             1 => vec![Filter::NoDelete],
             _ => Vec::new(),
         };
+
         WatchArgs {
             key,
             range_end,
@@ -328,6 +329,7 @@ impl<R: FnMut(u64) -> u64> Workload<R> {
             ttl_min, ttl_max, ..
         } = self.settings;
         let ttl = ttl_min + self.below(ttl_max.saturating_sub(ttl_min) + 1);
+
         let id = match self.one_in(2) {
             // The member chooses.
             true => 0,
@@ -336,6 +338,7 @@ impl<R: FnMut(u64) -> u64> Workload<R> {
                 LEASE_BASE + self.leases
             }
         };
+
         Args::LeaseGrant(LeaseGrant {
             ttl: i64::try_from(ttl).unwrap_or(i64::MAX),
             id,

@@ -33,9 +33,11 @@ impl Observed {
             (Args::LeaseRevoke(LeaseId { id }), _) => self.end(*id),
             _ => {}
         }
+
         let Outcome::Ok(answer) = &ended.outcome else {
             return;
         };
+
         self.revision = self.revision.max(answer.header.revision.unwrap_or(0));
         match (&ended.args, &answer.reply) {
             (_, Reply::LeaseGrant(reply)) => self.leases.push(reply.id),

@@ -35,6 +35,7 @@ fn every_kind_is_generated_and_tokens_are_unique() {
     let granted = LeaseGrantReply { id: 9, ttl: 5 };
     let grant = Args::LeaseGrant(LeaseGrant { ttl: 5, id: 9 });
     workload.observe(&ended(grant, Reply::LeaseGrant(granted), 1000));
+
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     let mut tokens = BTreeSet::new();
     for _ in 0..20_000 {
@@ -45,6 +46,7 @@ fn every_kind_is_generated_and_tokens_are_unique() {
             assert!(has_token(&args, &token), "{args:?} does not write {token}");
         }
     }
+
     for name in ["get", "put", "delete", "txn", "compact", "lease_grant"] {
         assert!(counts.contains_key(name), "no {name} in {counts:?}");
     }

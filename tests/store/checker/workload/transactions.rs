@@ -47,6 +47,7 @@ impl<R: FnMut(u64) -> u64> Workload<R> {
                     ignore_value: true,
                     ..Put::default()
                 });
+
                 let there = Compare {
                     key: key.clone(),
                     range_end: Bytes::new(),
@@ -62,6 +63,7 @@ impl<R: FnMut(u64) -> u64> Workload<R> {
             1 | 2 => (vec![get(&key), put(&key, value)], vec![marker, get(&key)]),
             _ => (vec![put(&key, value)], vec![get(&key)]),
         };
+
         Args::Txn(Txn {
             compare,
             success,
@@ -78,6 +80,7 @@ impl<R: FnMut(u64) -> u64> Workload<R> {
             success: vec![put(&last, value)],
             failure: vec![get(&keys[0]), put(&self.marker(), value)],
         };
+
         let outer = match last == keys[0] {
             // With a single key, the outer put would write the same key again, which is not
             // allowed.
@@ -88,6 +91,7 @@ impl<R: FnMut(u64) -> u64> Workload<R> {
             .into_iter()
             .chain([Args::Txn(inner), get(&last)])
             .collect();
+
         let middle = self.key();
         Args::Txn(Txn {
             compare: vec![self.compare(&middle)],
@@ -104,6 +108,7 @@ impl<R: FnMut(u64) -> u64> Workload<R> {
             lease,
             ..Put::default()
         };
+
         match self.one_in(3) {
             true => {
                 let keys = self.keys(2);
@@ -136,6 +141,7 @@ impl<R: FnMut(u64) -> u64> Workload<R> {
             2 => CompareResult::Greater,
             _ => CompareResult::Equal,
         };
+
         match self.below(6) {
             0 => {
                 let version = i64::try_from(self.below(6)).unwrap_or(0);

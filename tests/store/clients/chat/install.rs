@@ -53,6 +53,7 @@ fn install(chromium: &Path) -> io::Result<Programs> {
     let mut pin = read(&sources.map(|name| source("chat").join(name)))?;
     pin.extend(fs::read(proto().join("chat.proto"))?);
     pin.extend(GRPCIO_TOOLS.as_bytes());
+
     let dir = programs::install_once("chat-clients", &pin, |dir| {
         install_python(&dir.join("python"), &[GRPCIO_TOOLS.into()])?;
         generate(
@@ -63,13 +64,16 @@ fn install(chromium: &Path) -> io::Result<Programs> {
             ],
         )?;
         go(dir)?;
+
         for file in ["package.json", "package-lock.json"] {
             fs::copy(source("chat").join(file), dir.join(file))?;
         }
+
         let mut npm = Command::new("npm");
         npm.current_dir(dir).args(["ci", "--silent"]);
         run_install_command(npm, "node with npm")
     })?;
+
     let script = |program: PathBuf, name: &str| {
         Tool::new(program).leading_arg(&source("chat").join(name).to_string_lossy())
     };
@@ -100,6 +104,7 @@ fn go(dir: &Path) -> io::Result<()> {
     for file in ["go.mod", "go.sum", "main.go"] {
         fs::copy(source("chat/go").join(file), module.join(file))?;
     }
+
     let build = |packages: &[&str]| {
         let mut go = Command::new("go");
         go.current_dir(&module)
@@ -111,6 +116,7 @@ fn go(dir: &Path) -> io::Result<()> {
         "google.golang.org/protobuf/cmd/protoc-gen-go",
         "google.golang.org/grpc/cmd/protoc-gen-go-grpc",
     ])?;
+
     let plugin = |name: &str| format!("--plugin={}", module.join(name).display());
     let module = module.display();
     generate(

@@ -88,6 +88,7 @@ impl Client {
                 read += 1;
             }
         }
+
         for _ in read..ROOM_MESSAGES {
             self.next_text().await?;
         }
@@ -162,6 +163,7 @@ pub(crate) async fn thousands_of_clients_share_a_service() -> Result<()> {
     let idle = timeout(STEP_TIMEOUT, join_all(&address, "idle", IDLE)).await??;
     let active = timeout(STEP_TIMEOUT, join_all(&address, "active", ACTIVE)).await??;
     let silent = timeout(STEP_TIMEOUT, join_all(&address, "active", ROOMS)).await??;
+
     let writes = Semaphore::new(CONCURRENT);
     let chats = stream::iter(active.into_iter().enumerate())
         .map(|(number, client)| client.chat(number, &writes))

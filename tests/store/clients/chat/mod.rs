@@ -84,6 +84,7 @@ async fn greet(clients: &[Client], expected: &mut Vec<String>) -> Result<()> {
         let text = format!("hello <b>{}</b> &amp; 你好", expected.len());
         sender.running.write_stdin(&format!("{text}\n"))?;
         expected.push(format!("{}: {text}", sender.name));
+
         for reader in clients {
             let what = format!("{} gets the message of {}", reader.name, sender.name);
             let delivered = wait_until(&what, DELIVERY_TIMEOUT, async || {
@@ -105,6 +106,7 @@ pub(crate) async fn clients_share_a_room(programs: &Programs) -> Result<()> {
     let cluster = Cluster::start(Setup::new(Target::Catena, 1)).await?;
     let endpoints = cluster.endpoints();
     let (first_service, first) = start("chat", &endpoints).await?;
+
     let (_second_service, second) = start("chat", &endpoints).await?;
     let (_gateway, gateway) = start("gateway", &endpoints).await?;
     let mut clients = vec![
@@ -117,14 +119,17 @@ pub(crate) async fn clients_share_a_room(programs: &Programs) -> Result<()> {
     for client in &clients {
         client.running.wait_for_output("joined\n").await?;
     }
+
     let mut expected = Vec::new();
     greet(&clients, &mut expected).await?;
     for client in clients.split_off(3) {
         client.finish().await?;
     }
+
     // Dropping it kills the process.
     drop(first_service);
     greet(&clients, &mut expected).await?;
+
     for client in clients {
         client.finish().await?;
     }

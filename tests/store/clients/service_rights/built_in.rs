@@ -76,10 +76,12 @@ impl Client {
         request
             .headers_mut()
             .insert("authorization", self.authorization.parse()?);
+
         let stream = TcpStream::connect(&self.address).await?;
         let (mut socket, _response) = client_async(request, stream).await?;
         let message = json!({"room": "lobby", "from": "ann", "text": "good morning"});
         socket.send(message.to_string().into()).await?;
+
         loop {
             let message = timeout(STEP_TIMEOUT, socket.next()).await?;
             if message

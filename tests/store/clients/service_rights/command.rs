@@ -47,6 +47,7 @@ pub(super) async fn services_are_refused_the_keys_of_others(target: Target) -> R
         store.grant(arguments)?;
         users.push(store.client(user)?);
     }
+
     // The columns are the users above.
     for (key, expected) in [
         ("/auth/v1/default/accounts/ann", "rw -- -- -- --"),
@@ -83,6 +84,7 @@ pub(super) async fn services_are_refused_the_keys_of_others(target: Target) -> R
         }
         ensure!(found.join(" ") == expected, "{key}: {found:?}");
     }
+
     let ctl = store.program("shop~default")?;
     let account = ["ctl", "auth", "put", "eve", "--scope=admin"];
     let error = ctl.run_with_input(&account, "secret")?.err()?;
@@ -135,6 +137,7 @@ pub(super) async fn second_run_changes_only_what_differs(target: Target) -> Resu
 pub(super) async fn invalid_requests_change_nothing(target: Target) -> Result<()> {
     let store = Store::start(target).await?;
     store.grant("chat")?;
+
     let revision = auth_revision(&store).await?;
     let as_chat = format!("shop --endpoints={}", store.endpoint("chat~default"));
     let anonymous = format!("shop --endpoints={}", store.cluster.endpoints());

@@ -215,6 +215,7 @@ fn declared_rpcs() -> BTreeSet<String> {
         include_str!("../../../../proto/etcd/election.proto"),
         include_str!("../../../../proto/etcd/health.proto"),
     ];
+
     let (mut service, mut rpcs) = ("", BTreeSet::new());
     for line in files.iter().flat_map(|file| file.lines()) {
         match line.trim().split([' ', '(']).collect::<Vec<_>>()[..] {
@@ -234,6 +235,7 @@ async fn identities(s: &Session<'_>) -> Result<[User; 8]> {
         s.client.put_with(put(key, false, id)).await?;
     }
     anonymous.add_user("nobody", &[]).await?;
+
     for (name, kind) in [
         ("reader", Type::Read),
         ("writer", Type::Write),
@@ -243,9 +245,11 @@ async fn identities(s: &Session<'_>) -> Result<[User; 8]> {
             .add_user(name, &[permission(kind, "k", "l")])
             .await?;
     }
+
     let root = anonymous.enable().await?;
     let outdated = anonymous.login("both").await?;
     call!(root, auth.role_add { name: "later".into() } as pb::AuthRoleAddRequest)?;
+
     let invalid = User {
         token: Some("abcdefghijklmnop.1".to_owned()),
         ..anonymous.clone()
@@ -269,6 +273,7 @@ async fn check_table(s: &Session<'_>, has_signed_tokens: bool) -> Result<()> {
         "the table lacks {:?}",
         &declared_rpcs() - &listed
     );
+
     let users = identities(s).await?;
     let mut wrong = Vec::new();
     for (number, row) in table().into_iter().enumerate() {
@@ -277,10 +282,12 @@ async fn check_table(s: &Session<'_>, has_signed_tokens: bool) -> Result<()> {
             // A simple token does not become outdated.
             letters[6] = letters[5];
         }
+
         for (column, (user, expected)) in users.iter().zip(letters).enumerate() {
             if expected == '-' {
                 continue;
             }
+
             let mut result = (row.call)(user).await;
             // During an election, a member cannot decide.
             while expected != 'Y'
@@ -290,6 +297,7 @@ async fn check_table(s: &Session<'_>, has_signed_tokens: bool) -> Result<()> {
             {
                 result = (row.call)(user).await;
             }
+
             let is_silent = result
                 .as_ref()
                 .is_err_and(|status| status.message() == NO_MESSAGE);
@@ -301,6 +309,7 @@ async fn check_table(s: &Session<'_>, has_signed_tokens: bool) -> Result<()> {
                 }
                 false => outcome(&result) == expected,
             };
+
             if !is_right {
                 let (rpc, column) = (row.rpc, column + 1);
                 wrong.push(format!(

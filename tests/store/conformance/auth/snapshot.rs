@@ -59,14 +59,17 @@ async fn users_move_to_the_other_store(s: &Session<'_>) -> Result<()> {
 async fn restore(snapshot: &[u8], target: Target, dir: &Path) -> Result<Cluster> {
     let (file, etcdutl) = (dir.join("snapshot.db"), dir.join("etcdutl"));
     fs::write(&file, snapshot)?;
+
     let program = match target {
         Target::Etcd(release) => release.programs()?.etcdutl.context("no etcdutl")?,
         _ => target.program()?,
     };
     symlink(program, &etcdutl)?;
+
     let mut cluster = Cluster::prepare(Setup::new(target, 1).flags(JWT))?;
     let member = &cluster.members[0];
     fs::create_dir_all(member.data_dir().parent().context("a member's directory")?)?;
+
     let arguments = [
         "snapshot".to_owned(),
         "restore".to_owned(),
@@ -76,6 +79,7 @@ async fn restore(snapshot: &[u8], target: Target, dir: &Path) -> Result<Cluster>
         format!("--initial-cluster={}", cluster.initial_cluster()),
         format!("--initial-advertise-peer-urls={}", member.peer_url()),
     ];
+
     Tool::new(etcdutl).run(&arguments)?.ok()?;
     cluster.start_all().await?;
     Ok(cluster)

@@ -150,14 +150,17 @@ async fn refused_renewal_ends_its_stream(s: &Session<'_>) -> Result<()> {
             })
             .await?;
     }
+
     let root = User::anonymous(&s.client).enable().await?;
     root.add_user("alice", &[permission(Type::Write, "own", "")])
         .await?;
+
     let alice = root.login("alice").await?;
     let renewals = [1, 2, 1].map(|id| pb::LeaseKeepAliveRequest { id });
     let mut responses = call!(alice, lease.lease_keep_alive(stream::iter(renewals)))?;
     ensure!(next(&mut responses).await?.ttl == 600);
     ensure_error(responses.message().await, errors::PERMISSION_DENIED)?;
+
     call!(alice, lease.lease_revoke { id: 1 } as pb::LeaseRevokeRequest)?;
     ensure!(root.get("own").await?.kvs.is_empty());
     Ok(())
@@ -176,6 +179,7 @@ async fn member_keeps_all_rights(s: &Session<'_>) -> Result<()> {
         None => None,
     };
     s.client.grant(600, 1).await?;
+
     let root = User::anonymous(&s.client).enable().await?;
     call!(root, lease.lease_grant { id: 2, ttl: 1 } as pb::LeaseGrantRequest)?;
     if let Some((kv, mut watcher)) = embedded.zip(watcher) {
@@ -187,6 +191,7 @@ async fn member_keeps_all_rights(s: &Session<'_>) -> Result<()> {
             .await?;
         ensure!(watcher.next().await?.events.len() == 1);
         ensure!(kv.lease_renew(1).await?.ttl == 600);
+
         let revision = put.header.unwrap_or_default().revision;
         kv.compact(pb::CompactionRequest {
             revision,
@@ -195,6 +200,7 @@ async fn member_keeps_all_rights(s: &Session<'_>) -> Result<()> {
         .await?;
         ensure!(kv.range(message::get("k")).await?.count == 1);
     }
+
     wait_until("the lease expires", WAIT, async || {
         let leases = call!(root, lease.lease_leases(pb::LeaseLeasesRequest {}))
             .ok()?
@@ -222,6 +228,7 @@ async fn secrets_reach_neither_log_nor_disk(s: &Session<'_>) -> Result<()> {
             .await
             .is_err()
     );
+
     let member = &s.cluster.members[0];
     let mut written = member.log();
     read_files(&member.data_dir(), &mut written)?;
@@ -229,6 +236,7 @@ async fn secrets_reach_neither_log_nor_disk(s: &Session<'_>) -> Result<()> {
         written.contains("marker"),
         "the write-ahead log was not read"
     );
+
     for secret in [
         &password("root"),
         root.token.as_ref().unwrap_or(&String::new()),

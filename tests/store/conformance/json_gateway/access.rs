@@ -32,12 +32,15 @@ async fn pages_get_cors_headers_by_default(s: &Session<'_>) -> Result<()> {
     } else {
         400
     };
+
     let rebound = Request::post("/v3/kv/put")
         .header("origin", "http://b.example")
         .header("host", "b.example");
     ensure!(send(&address(s), rebound, "").await?.status == foreign);
+
     let own = Request::post("/v3/kv/put").header("origin", format!("http://{}", address(s)));
     ensure!(send(&address(s), own, "").await?.status == 400);
+
     for (method, path, status) in [
         ("OPTIONS", "/v3/kv/put", 200),
         ("OPTIONS", "/nothing", 200),
@@ -54,6 +57,7 @@ async fn pages_get_cors_headers_by_default(s: &Session<'_>) -> Result<()> {
             "{method} {path}: {}",
             response.status
         );
+
         for (name, value) in [
             (ALLOW_ORIGIN, "*"),
             (
@@ -88,11 +92,13 @@ async fn only_listed_hosts_and_origins_are_allowed(s: &Session<'_>) -> Result<()
             ensure!(response.status == status, "{host}: {}", response.status);
         }
     }
+
     let foreign = if s.differs("foreign-origin") {
         403
     } else {
         200
     };
+
     for (origin, status, is_listed) in [
         ("https://app.example:8443", 200, true),
         ("http://localhost:3000", 200, true),
@@ -108,6 +114,7 @@ async fn only_listed_hosts_and_origins_are_allowed(s: &Session<'_>) -> Result<()
             "{origin}"
         );
     }
+
     let without_origin = post(s, "lease/leases", "").await?;
     ensure!(without_origin.status == 200 && without_origin.header(ALLOW_ORIGIN).is_none());
     Ok(())

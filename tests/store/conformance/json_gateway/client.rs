@@ -65,6 +65,7 @@ pub(super) async fn send(
         let connection = AbortOnDropHandle::new(tokio::spawn(connection));
         (sender.send_request(request).await?, connection)
     };
+
     let (head, body) = response.into_parts();
     Ok(Response {
         status: head.status.as_u16(),

@@ -81,6 +81,7 @@ async fn watch_stays_open_until_the_client_leaves(s: &Session<'_>) -> Result<()>
     let mut watch = post(s, "watch", create_watch("a")).await?;
     ensure!(watch.status == 200 && watch.header("content-type") == Some("application/json"));
     ensure!(watch.json().await?["result"]["created"] == true);
+
     let put = s.puts(&[("a", "1")]).await?;
     let kv = json!({
         "key": base64("a"),
@@ -89,9 +90,11 @@ async fn watch_stays_open_until_the_client_leaves(s: &Session<'_>) -> Result<()>
         "version": "1",
         "value": base64("1"),
     });
+
     let events = watch.json().await?["result"]["events"].take();
     ensure!(events == json!([{"kv": kv}]), "{events}");
     s.client.delete("a").await?;
+
     let kv = json!({"key": base64("a"), "mod_revision": (put + 1).to_string()});
     let events = watch.json().await?["result"]["events"].take();
     ensure!(events == json!([{"type": "DELETE", "kv": kv}]), "{events}");
@@ -155,6 +158,7 @@ async fn lock_is_given_up_when_the_client_leaves(s: &Session<'_>) -> Result<()> 
             async move || (s.client.get_prefix("l/").await.ok()?.count == count).then_some(()),
         )
     };
+
     lock().await?;
     tokio::select! {
         locked = lock() => anyhow::bail!("the second client did not wait: {locked:?}"),
@@ -216,22 +220,26 @@ async fn gateway_moves_to_the_http_urls(s: &Session<'_>) -> Result<()> {
     let flag = format!("--listen-client-http-urls=http://{address}");
     let mut cluster = Cluster::prepare(Setup::new(s.cluster.setup.target, 1).flags(&[&flag]))?;
     cluster.members[0].start()?;
+
     let client = cluster.client(0)?;
     wait_until("the member serves gRPC", CLEANUP_TIMEOUT, async || {
         client.put("a", "0").await.ok()
     })
     .await?;
+
     let mut requests = vec![Request::post("/v3/watch")];
     // Without TLS, etcd has HTTP/2 only for gRPC.
     if s.cluster.setup.target.is_catena() {
         requests.push(Request::post(format!("http://{address}/v3/watch")).version(Version::HTTP_2));
     }
+
     for request in requests {
         let mut watch = send(&address, request, create_watch("a")).await?;
         ensure!(watch.json().await?["result"]["created"] == true);
         client.put("a", "1").await?;
         ensure!(watch.json().await?["result"]["events"][0]["kv"]["value"] == base64("1"));
     }
+
     let on_grpc_port = send(
         &cluster.members[0].address(),
         Request::post("/v3/lease/leases"),

@@ -25,6 +25,7 @@ async fn responses_have_the_recorded_bytes(s: &Session<'_>) -> Result<()> {
     let file = framework::root().join("tests/store/conformance/json_gateway/exchanges.txt");
     let script = fs::read_to_string(file)?;
     let requests = script.lines().filter_map(|line| line.strip_prefix("> "));
+
     let responses = script.lines().filter_map(|line| line.strip_prefix("< "));
     let mut mismatches = Vec::new();
     for (request, expected) in requests.zip(responses) {
@@ -81,6 +82,7 @@ async fn response_names_the_member_and_its_content_type(s: &Session<'_>) -> Resu
         ensure!(response.header("content-type") == Some("application/json"));
         ensure!(response.header("grpc-metadata-content-type") == Some("application/grpc"));
         ensure!(response.header("content-length").is_some());
+
         let found = &response.json().await?["header"];
         ensure!(
             found["cluster_id"] == json!(header.cluster_id.to_string()),
@@ -115,6 +117,7 @@ async fn large_values_pass_up_to_the_request_limit(s: &Session<'_>) -> Result<()
     for put in &puts {
         call(s, "kv/put", put).await?;
     }
+
     let range = call(
         s,
         "kv/range",
@@ -127,6 +130,7 @@ async fn large_values_pass_up_to_the_request_limit(s: &Session<'_>) -> Result<()
             "value {index}"
         );
     }
+
     for (bytes, status, code) in [
         (1_600_000, 400, 3),
         (2_200_000, 429, 8),
@@ -153,6 +157,7 @@ async fn token_in_the_authorization_header_names_the_user(s: &Session<'_>) -> Re
     )
     .await?;
     call(s, "auth/enable", "").await?;
+
     let token = call(s, "auth/authenticate", &root).await?["token"].take();
     let token = token.as_str().context("a token")?;
     let put = json!({"key": base64("a")});
@@ -161,6 +166,7 @@ async fn token_in_the_authorization_header_names_the_user(s: &Session<'_>) -> Re
         anonymous["message"] == "etcdserver: user name is empty",
         "{anonymous}"
     );
+
     let bearer = format!("Bearer {token}");
     for (authorization, status) in [(token, 200), (&bearer, 200), ("wrong.1", 401)] {
         let request = Request::post("/v3/kv/put").header("authorization", authorization);
@@ -172,6 +178,7 @@ async fn token_in_the_authorization_header_names_the_user(s: &Session<'_>) -> Re
         );
         ensure!(response.header("www-authenticate").is_some() == (status == 401));
     }
+
     let protocol = format!("Bearer, {token}");
     let mut socket = super::streams::connect(s, "watch", Some(&protocol)).await?;
     let created = super::streams::exchange(&mut socket, json!({"create_request": put})).await?;

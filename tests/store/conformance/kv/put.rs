@@ -68,6 +68,7 @@ async fn ignore_lease_keeps_the_lease(s: &Session<'_>) -> Result<()> {
             ..put("k", "2")
         })
         .await?;
+
     let kv = s.client.get("k").await?.kvs[0].view();
     ensure!(&kv.value[..] == b"2" && kv.lease == lease);
     ensure!(s.client.time_to_live(lease).await?.keys == ["k"]);
@@ -85,6 +86,7 @@ async fn lease_is_replaced_and_detached(s: &Session<'_>) -> Result<()> {
             ..put("k", "1")
         })
         .await?;
+
     s.client
         .put_with(PutRequest {
             lease: second,
@@ -93,6 +95,7 @@ async fn lease_is_replaced_and_detached(s: &Session<'_>) -> Result<()> {
         .await?;
     ensure!(s.client.time_to_live(first).await?.keys.is_empty());
     ensure!(s.client.time_to_live(second).await?.keys == ["k"]);
+
     s.client.put("k", "3").await?;
     ensure!(s.client.time_to_live(second).await?.keys.is_empty());
     ensure!(s.client.get("k").await?.kvs[0].view().lease == 0);
@@ -108,6 +111,7 @@ async fn errors_are_checked_in_order(s: &Session<'_>) -> Result<()> {
         ..put("", "v")
     };
     ensure_error(s.client.put_with(all.clone()).await, errors::EMPTY_KEY)?;
+
     let keyed = PutRequest {
         key: "k".into(),
         ..all
@@ -116,6 +120,7 @@ async fn errors_are_checked_in_order(s: &Session<'_>) -> Result<()> {
         s.client.put_with(keyed.clone()).await,
         errors::VALUE_PROVIDED,
     )?;
+
     let leased = PutRequest {
         value: "".into(),
         ..keyed
@@ -124,8 +129,10 @@ async fn errors_are_checked_in_order(s: &Session<'_>) -> Result<()> {
         s.client.put_with(leased.clone()).await,
         errors::LEASE_PROVIDED,
     )?;
+
     let kept = PutRequest { lease: 0, ..leased };
     ensure_error(s.client.put_with(kept).await, errors::KEY_NOT_FOUND)?;
+
     let unknown = PutRequest {
         lease: 77,
         ignore_value: true,
@@ -163,6 +170,7 @@ async fn request_too_large_is_rejected(s: &Session<'_>) -> Result<()> {
         s.client.put("k", value(1_700_000)).await,
         errors::REQUEST_TOO_LARGE,
     )?;
+
     let error = s.client.put("k", value(2_200_000)).await.err();
     ensure!(
         error

@@ -64,6 +64,7 @@ async fn single_key_has_all_fields(s: &Session<'_>) -> Result<()> {
 async fn intervals_are_half_open_and_bytewise(s: &Session<'_>) -> Result<()> {
     s.puts(&[("a", ""), ("ab", ""), ("b", ""), ("c", ""), ("c\0", "")])
         .await?;
+
     for (key, end, expected) in [
         ("a", "", vec!["a"]),
         ("a", "b", vec!["a", "ab"]),
@@ -199,6 +200,7 @@ async fn old_revisions_are_readable(s: &Session<'_>) -> Result<()> {
     let first = s.puts(&[("k", "1")]).await?;
     let second = s.puts(&[("k", "2")]).await?;
     s.client.delete("k").await?;
+
     let last = s.puts(&[("k", "3")]).await?;
     for (revision, expected) in [
         (first - 1, None),
@@ -250,6 +252,7 @@ async fn future_revision_is_rejected(s: &Session<'_>) -> Result<()> {
             .await,
         errors::FUTURE_REVISION,
     )?;
+
     let range = RangeRequest {
         revision,
         count_only: true,
@@ -274,6 +277,7 @@ async fn huge_and_negative_numbers_are_safe(s: &Session<'_>) -> Result<()> {
                 == 1
         );
     }
+
     ensure!(
         s.client
             .range(RangeRequest {
@@ -285,6 +289,7 @@ async fn huge_and_negative_numbers_are_safe(s: &Session<'_>) -> Result<()> {
             .len()
             == 1
     );
+
     let range = RangeRequest {
         revision: i64::MAX,
         ..get("k")
@@ -298,6 +303,7 @@ async fn revision_filters_are_inclusive(s: &Session<'_>) -> Result<()> {
     let c = s.puts(&[("c", "1")]).await?;
     let a2 = s.puts(&[("a", "2")]).await?;
     let all = || range("a", "z");
+
     for (request, expected) in [
         (
             RangeRequest {
@@ -392,6 +398,7 @@ async fn sorts_by_each_target(s: &Session<'_>) -> Result<()> {
         .await?;
     s.client.delete("c").await?;
     s.puts(&[("c", "2"), ("b", "1")]).await?;
+
     for (target, ascending) in [
         (SortTarget::Key, "a b c"),
         (SortTarget::Value, "b c a"),
@@ -408,6 +415,7 @@ async fn sorts_by_each_target(s: &Session<'_>) -> Result<()> {
             };
             let found = keys(&s.client.range(request.clone()).await?);
             ensure!(found == expected, "{target:?} {order:?}: {found:?}");
+
             let first = s
                 .client
                 .range(RangeRequest {
@@ -425,12 +433,14 @@ async fn sorts_by_each_target(s: &Session<'_>) -> Result<()> {
 async fn sort_without_order_is_ascending_after_the_cut(s: &Session<'_>) -> Result<()> {
     s.puts(&[("a", "4"), ("b", "3"), ("c", "2"), ("d", "1")])
         .await?;
+
     let sort_target = SortTarget::Value.into();
     let request = RangeRequest {
         sort_target,
         ..range("a", "z")
     };
     ensure!(keys(&s.client.range(request.clone()).await?) == ["d", "c", "b", "a"]);
+
     // limit + 1 keys are read in key order, and the extra one is sorted too.
     let cut = s
         .client

@@ -45,6 +45,7 @@ async fn result_matches_range(s: &Session<'_>) -> Result<()> {
         let whole = s.client.range(request.clone()).await?;
         let parts = stream(s, request).await?;
         let kvs: Vec<_> = parts.iter().flat_map(|part| part.kvs.clone()).collect();
+
         let last = parts.last().cloned().unwrap_or_default();
         ensure!(kvs == whole.kvs, "limit {limit}: {} pairs", kvs.len());
         ensure!(
@@ -66,6 +67,7 @@ async fn sort_target_without_an_order_sorts(s: &Session<'_>) -> Result<()> {
         ("k2", "e"),
     ])
     .await?;
+
     for (sort_target, limit) in (0..5).flat_map(|target| [(target, 0), (target, 2)]) {
         let request = RangeRequest {
             sort_target,
@@ -106,6 +108,7 @@ async fn count_only_is_one_message(s: &Session<'_>) -> Result<()> {
     )
     .await?;
     ensure!(parts.len() == 1 && parts[0].count == 100 && parts[0].kvs.is_empty());
+
     let nothing = stream(s, get("nothing")).await?;
     ensure!(
         nothing
@@ -124,6 +127,7 @@ async fn orders_and_filters_are_rejected(s: &Session<'_>) -> Result<()> {
         };
         ensure_error(stream(s, request).await, errors::RANGE_STREAM_SORT)?;
     }
+
     for filter in [
         RangeRequest {
             min_mod_revision: 1,
@@ -144,6 +148,7 @@ async fn orders_and_filters_are_rejected(s: &Session<'_>) -> Result<()> {
     ] {
         ensure_error(stream(s, filter).await, errors::RANGE_STREAM_FILTER)?;
     }
+
     stream(
         s,
         RangeRequest {
@@ -168,12 +173,14 @@ async fn errors_match_range(s: &Session<'_>) -> Result<()> {
         .await,
         errors::INVALID_SORT_OPTION,
     )?;
+
     let revision = s.puts(&[("k", "1"), ("k", "2")]).await?;
     let at = |revision| RangeRequest {
         revision,
         ..get("k")
     };
     ensure_error(stream(s, at(revision + 1)).await, errors::FUTURE_REVISION)?;
+
     s.client.compact(revision).await?;
     ensure_error(stream(s, at(revision - 1)).await, errors::COMPACTED)?;
     ensure!(keys(&stream(s, at(revision)).await?[0]) == ["k"]);

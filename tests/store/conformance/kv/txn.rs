@@ -64,8 +64,10 @@ async fn compares_choose_the_branch(s: &Session<'_>) -> Result<()> {
     ensure!(
         first.succeeded && matches!(first.responses[0].response, Some(Response::ResponsePut(_)))
     );
+
     let second = s.client.txn(request).await?;
     ensure!(!second.succeeded && keys(&range_responses(&second)[0]) == ["k"]);
+
     let both = txn(
         vec![exists("k", true), exists("other", true)],
         vec![],
@@ -87,6 +89,7 @@ async fn every_target_and_result(s: &Session<'_>) -> Result<()> {
             ..put("k", "m")
         })
         .await?;
+
     let modified = created + 1;
     let value = |text: &'static str| TargetUnion::Value(text.into());
     let rows = [
@@ -112,6 +115,7 @@ async fn every_target_and_result(s: &Session<'_>) -> Result<()> {
             [lease - 1, lease, lease + 1].map(TargetUnion::Lease),
         ),
     ];
+
     for (target, operands) in rows {
         for (result, expected) in [
             (Equal, [false, true, false]),
@@ -150,6 +154,7 @@ async fn missing_key_compares_as_zero(s: &Session<'_>) -> Result<()> {
         check_compare(s, compare("nothing", target, Equal, zero.clone()), true).await?;
         check_compare(s, compare("nothing", target, Greater, zero), false).await?;
     }
+
     check_compare(
         s,
         compare(
@@ -187,16 +192,19 @@ async fn range_compare_must_hold_for_every_key(s: &Session<'_>) -> Result<()> {
             TargetUnion::Value(value.into()),
         )
     };
+
     check_compare(s, over("a", "c", "1"), true).await?;
     check_compare(s, over("a", "d", "1"), false).await?;
     check_compare(s, over("c", "\0", "2"), true).await?;
     check_compare(s, over("x", "z", "1"), false).await?;
+
     let created = compare(
         "a",
         CompareTarget::Create,
         Less,
         TargetUnion::CreateRevision(last + 1),
     );
+
     check_compare(
         s,
         Compare {
@@ -206,6 +214,7 @@ async fn range_compare_must_hold_for_every_key(s: &Session<'_>) -> Result<()> {
         true,
     )
     .await?;
+
     check_compare(
         s,
         Compare {
@@ -228,6 +237,7 @@ async fn unset_operand_is_zero_and_unknown_result_is_true(s: &Session<'_>) -> Re
         true,
     )
     .await?;
+
     let value = compare("k", CompareTarget::Value, Equal, TargetUnion::Version(0));
     check_compare(
         s,
@@ -238,6 +248,7 @@ async fn unset_operand_is_zero_and_unknown_result_is_true(s: &Session<'_>) -> Re
         true,
     )
     .await?;
+
     check_compare(
         s,
         Compare {
@@ -305,6 +316,7 @@ async fn nested_branches_are_chosen_on_the_state_before(s: &Session<'_>) -> Resu
         vec![put("then", "").op()],
         vec![put("else", "").op()],
     );
+
     let outer = txn(vec![], vec![put("a", "").op(), inner.op()], vec![]);
     let response = s.client.txn(outer).await?;
     let Some(Response::ResponseTxn(nested)) = &response.responses[1].response else {
@@ -378,6 +390,7 @@ async fn valid_overlaps_are_accepted(s: &Session<'_>) -> Result<()> {
     ] {
         s.client.txn(txn(vec![], ops, vec![])).await?;
     }
+
     ensure!(
         s.client.get("b").await?.count == 0,
         "operations did not take effect in order"
@@ -432,6 +445,7 @@ async fn invalid_operations_are_refused_in_either_branch(s: &Session<'_>) -> Res
         // The branch that is not executed is validated too.
         ensure_error(s.client.txn(txn(vec![], vec![], ops)).await, error)?;
     }
+
     let unnamed = txn(
         vec![exists("", true)],
         vec![put("a", "").op(), put("a", "").op()],
@@ -451,6 +465,7 @@ async fn too_many_operations_are_rejected(s: &Session<'_>) -> Result<()> {
         s.client.txn(txn(vec![], vec![], ops(129))).await,
         errors::TOO_MANY_OPS,
     )?;
+
     let compares = vec![exists("k", false); 129];
     ensure_error(
         s.client.txn(txn(compares, vec![], vec![])).await,
@@ -463,11 +478,13 @@ async fn limit_counts_nested_operations(s: &Session<'_>) -> Result<()> {
     s.client
         .txn(txn(vec![], vec![nested(ops(3), vec![])], vec![]))
         .await?;
+
     let four = txn(vec![], vec![nested(ops(4), vec![])], vec![]);
     ensure_error(s.client.txn(four).await, errors::TOO_MANY_OPS)?;
     s.client
         .txn(txn(vec![], vec![nested(ops(1), vec![]); 2], vec![]))
         .await?;
+
     let deep = txn(
         vec![],
         vec![nested(
@@ -485,6 +502,7 @@ async fn errors_during_a_txn_change_nothing(s: &Session<'_>) -> Result<()> {
         revision: before + 9,
         ..get("k")
     };
+
     for (op, error) in [
         (
             PutRequest {
@@ -567,8 +585,10 @@ async fn negative_revision_is_compacted(s: &Session<'_>) -> Result<()> {
             vec![],
         )
     };
+
     s.client.txn(at(-1)).await?;
     ensure_error(s.client.txn(at(-2)).await, errors::COMPACTED)?;
+
     let writing = txn(
         vec![],
         vec![
@@ -605,10 +625,12 @@ async fn range_and_put_options_work_in_a_txn(s: &Session<'_>) -> Result<()> {
         }
         .op(),
     ];
+
     let response = s.client.txn(txn(vec![], ops, vec![])).await?;
     let ranges = range_responses(&response);
     ensure!(ranges[0].count == 2 && ranges[0].kvs.is_empty());
     ensure!(keys(&ranges[1]) == ["b"] && ranges[1].more);
+
     let Some(Response::ResponsePut(put)) = &response.responses[2].response else {
         anyhow::bail!("no answer to the put: {response:?}");
     };

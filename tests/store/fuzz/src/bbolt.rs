@@ -45,6 +45,7 @@ pub fn check(input: &[u8]) {
     if first & FIX_CHECKSUMS != 0 {
         fix_checksums(&mut file);
     }
+
     let digest = match first & WITH_DIGEST {
         0 => DigestCheck::Skipped,
         _ => DigestCheck::Required,
@@ -64,16 +65,19 @@ fn check_opened(reader: &Reader) {
     if let Err(error) = reader.status() {
         check_error(error);
     }
+
     let engine = engine();
     match import(reader, engine.as_ref(), &new_cluster()) {
         Ok(()) => check_store(engine),
         Err(error) => check_error(error),
     }
+
     let known = |name: &[u8]| {
         Bucket::ALL
             .iter()
             .any(|bucket| bucket.name().as_bytes() == name)
     };
+
     let kept: Pairs = before.into_iter().filter(|(name, _)| known(name)).collect();
     match write(&kept) {
         Ok(file) => {

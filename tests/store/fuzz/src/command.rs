@@ -58,6 +58,7 @@ fn read(part: &[u8]) -> Option<Command> {
     let again = Command::decode(&encoded).expect("an encoded command can be decoded");
     assert_eq!(again, command);
     assert_eq!(again.encode(), encoded);
+
     let checked = match &command.request {
         Request::Put(put) => check::put(put),
         Request::DeleteRange(delete) => check::delete_range(delete),
@@ -71,6 +72,7 @@ fn read(part: &[u8]) -> Option<Command> {
         | Request::Auth(_)
         | Request::ClusterVersion(_) => Ok(()),
     };
+
     if let Err(error) = &checked {
         check_error(error);
     }

@@ -55,6 +55,7 @@ fn flags(text: &str) {
         .filter_map(|line| line.split_once('='))
         .map(|(name, text)| (name.to_owned(), text.to_owned()))
         .collect();
+
     let arguments: Vec<String> = arguments.into_iter().map(str::to_owned).collect();
     match fuzzing::flags(&arguments, &variables) {
         Ok(Read { settings, flags }) => {

@@ -76,6 +76,7 @@ fn check_reload(stream: &[u8], from: &Arc<dyn Backend>, meta: &Bytes) {
     let loaded = Loader::new(engine.clone()).read(&mut &*stream);
     let loaded = loaded.expect("a written stream can be loaded");
     assert_eq!(loaded.meta, *meta);
+
     let view = |engine: &Arc<dyn Backend>| {
         pairs(
             engine
@@ -84,6 +85,7 @@ fn check_reload(stream: &[u8], from: &Arc<dyn Backend>, meta: &Bytes) {
                 .as_ref(),
         )
     };
+
     let (before, after) = (view(from), view(&engine));
     assert!(before == after, "the pairs have changed");
     assert_eq!(loaded.records, after.len() as u64);
@@ -98,6 +100,7 @@ fn fix_checksums(stream: &mut [u8]) {
         let Some(end) = end.filter(|end| end.saturating_add(SUM_BYTES) <= stream.len()) else {
             return;
         };
+
         let payload = &mut stream[at..end];
         match payload[0] {
             RECORDS => {
@@ -111,6 +114,7 @@ fn fix_checksums(stream: &mut [u8]) {
             }
             _ => {}
         }
+
         let frame = crc32c::crc32c(&stream[at..end]);
         stream[end..end + SUM_BYTES].copy_from_slice(&frame.to_le_bytes());
         at = end + SUM_BYTES;

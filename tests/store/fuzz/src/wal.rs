@@ -131,6 +131,7 @@ fn all(wal: &Wal, recovered: &RecoverySummary) -> Vec<(u64, Bytes)> {
         assert_eq!((recovered.first, recovered.last), (None, None));
         return Vec::new();
     };
+
     let mut entries = Vec::new();
     let mut from = first;
     loop {
@@ -143,6 +144,7 @@ fn all(wal: &Wal, recovered: &RecoverySummary) -> Vec<(u64, Bytes)> {
             break;
         }
     }
+
     let indexes = entries.iter().map(|(index, _)| *index);
     assert!(indexes.eq(first..=last), "entries are missing");
     entries
@@ -159,9 +161,11 @@ fn fix_checksums(segment: &mut [u8]) {
     let Some(body) = segment.get(SEGMENT_HEADER_BYTES..start) else {
         return;
     };
+
     let salt: Option<[u8; 8]> = body.get(8..16).and_then(|salt| salt.try_into().ok());
     let mut chain = crc32c::crc32c_append(crc32c::crc32c(&segment[8..16]), body);
     segment[SEGMENT_SUM..SEGMENT_HEADER_BYTES].copy_from_slice(&chain.to_le_bytes());
+
     let mut at = start;
     while let Some(body_bytes) = number(segment, at) {
         let Some(end) = at.checked_add(RECORD_HEADER_BYTES + body_bytes) else {
@@ -173,9 +177,11 @@ fn fix_checksums(segment: &mut [u8]) {
         if frame[..RECORD_HEADER_BYTES] == [0; RECORD_HEADER_BYTES] {
             return;
         }
+
         if frame[4] == BATCH && body_bytes >= BATCH_BODY_BYTES {
             fix_batch_checksum(&mut frame[RECORD_HEADER_BYTES..], salt, at);
         }
+
         chain = crc32c::crc32c_append(chain, &frame[..RECORD_SUM]);
         chain = crc32c::crc32c_append(chain, &frame[RECORD_HEADER_BYTES..]);
         frame[RECORD_SUM..RECORD_HEADER_BYTES].copy_from_slice(&chain.to_le_bytes());

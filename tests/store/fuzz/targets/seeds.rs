@@ -31,6 +31,7 @@ fn all() {
         eprintln!("usage: fuzz-seeds CORPUS");
         exit(2);
     };
+
     let targets = [
         ("wal", logs()),
         ("snapshot", streams()),
@@ -39,6 +40,7 @@ fn all() {
         ("peer", messages()),
         ("config", settings()),
     ];
+
     for (target, seeds) in targets {
         write(&Path::new(&corpus).join(target), &seeds);
     }
@@ -66,6 +68,7 @@ fn logs() -> Vec<Vec<u8>> {
         upto,
         mark: mark.clone(),
     };
+
     let truncate = |keep_to| Record::Truncate { keep_to };
     let vote = Record::Vote(Bytes::from_static(b"vote"));
     let commit = Record::Commit(Bytes::from_static(b"commit"));
@@ -75,6 +78,7 @@ fn logs() -> Vec<Vec<u8>> {
         vec![truncate(Some(0)), entry(1, 1), commit.clone()],
         vec![purge(0), entry(2, 9)],
     ];
+
     let long: Vec<Vec<Record>> = (0..9).map(|n| vec![entry(n, 1000)]).collect();
     let purged: Vec<Vec<Record>> = long.iter().cloned().chain([vec![purge(6), vote]]).collect();
     let all = vec![vec![purge(9), truncate(None)], vec![entry(10, 0)]];
@@ -98,6 +102,7 @@ fn log(batches: &[Vec<Record>], closed: bool) -> Vec<Vec<u8>> {
     for batch in batches {
         block_on(log.write(batch.clone())).expect("writing to memory succeeds");
     }
+
     let crashed = disk.contents();
     block_on(log.close());
     let files = if closed { disk.contents() } else { crashed };
@@ -121,11 +126,13 @@ fn requests() -> Vec<Request> {
         lease,
         ..Default::default()
     };
+
     let delete = pb::DeleteRangeRequest {
         key: "b".into(),
         range_end: "d".into(),
         prev_kv: true,
     };
+
     let op = |request| pb::RequestOp {
         request: Some(request),
     };
@@ -134,17 +141,20 @@ fn requests() -> Vec<Request> {
         range_end: "\0".into(),
         ..Default::default()
     };
+
     let compare = pb::Compare {
         key: "a".into(),
         target_union: Some(pb::compare::TargetUnion::Version(0)),
         ..Default::default()
     };
     use pb::request_op::Request as Op;
+
     let nested = pb::TxnRequest {
         compare: vec![],
         success: vec![op(Op::RequestPut(put("n", "in", 0)))],
         failure: vec![],
     };
+
     let txn = pb::TxnRequest {
         compare: vec![compare],
         success: vec![
@@ -154,12 +164,14 @@ fn requests() -> Vec<Request> {
         ],
         failure: vec![op(Op::RequestDeleteRange(delete.clone()))],
     };
+
     let member = Member {
         id: 5,
         name: "e".to_owned(),
         peer_urls: vec!["http://e:1".to_owned()],
         ..Member::default()
     };
+
     vec![
         Request::Member(MemberChange::Bootstrap {
             cluster_id: 9,
@@ -213,6 +225,7 @@ fn engine(requests: &[Request]) -> Arc<dyn Backend> {
         };
         store.apply(entry).expect("the requests are valid");
     }
+
     if let Some(frozen) = store.freeze() {
         store
             .flusher()
@@ -263,6 +276,7 @@ fn files() -> Vec<Vec<u8>> {
             seeds.push([&[first][..], &file].concat());
         }
     }
+
     // A truncated file.
     let cut = seeds[0][..4096 * 3].to_vec();
     seeds.push(cut);

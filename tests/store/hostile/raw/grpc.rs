@@ -54,8 +54,10 @@ impl Caller {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
+
         let request = request.body(Full::new(body.into()))?;
         self.sender.ready().await?;
+
         let answered = timeout(RESPONSE_TIMEOUT, async {
             let (head, body) = self.sender.send_request(request).await?.into_parts();
             let body = body.collect().await?;

@@ -108,6 +108,7 @@ impl RawConnection {
                 return Ok(Some(listening.await??));
             }
         }
+
         // The member may be about to close the connection. It answers a PING only after it has
         // processed everything before it.
         let _may_be_closed = writes.write_all(&frame(PING, 0, 0, &LAST_PING)).await;
@@ -177,15 +178,18 @@ async fn next_frame(reads: &mut OwnedReadHalf, deadline: Instant) -> Result<Opti
     if read.context("no frame received in time")?.is_err() {
         return Ok(None);
     }
+
     let length = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
     if length > PAYLOAD_BYTES_MAX {
         bail!("a frame of {length} bytes");
     }
+
     let mut payload = vec![0; length];
     let read = timeout_at(deadline, reads.read_exact(&mut payload)).await;
     if read.context("an incomplete frame was received")?.is_err() {
         return Ok(None);
     }
+
     let stream = u32::from_be_bytes(head[5..9].try_into()?) & (u32::MAX >> 1);
     Ok(Some(Frame {
         kind: head[3],

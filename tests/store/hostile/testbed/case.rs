@@ -92,6 +92,7 @@ pub(crate) fn run(case: &Case) -> Result<()> {
         }
         result
     });
+
     // Ends connections that the attack left open, without waiting for them.
     runtime.shutdown_background();
     result
@@ -105,16 +106,19 @@ async fn attack(case: &Case, testbed: &mut Testbed) -> Result<()> {
         .context("the member is not running")?;
     let mut bystander = Bystander::start(&testbed.cluster);
     bystander.check_service("before the attack").await?;
+
     let before = memory::resident_kib(pid)?;
     memory::reset_peak(pid);
     with_time_limit(TIME_LIMIT, (case.run)(testbed)).await?;
     bystander.check_service("after the attack").await?;
     bystander.stop().await?;
+
     for member in &mut testbed.cluster.members {
         if let Some(end) = member.exited() {
             bail!("{} exited: {end}", member.name);
         }
     }
+
     let peak = memory::peak_kib(pid)?;
     let (growth, limit) = (peak.saturating_sub(before) / 1024, testbed.growth_mib.get());
     println!(

@@ -22,6 +22,7 @@ async fn jump(testbed: &mut Testbed) -> Result<()> {
     fs::write(&file, "+0")?;
     testbed.cluster.members[index].terminate()?;
     testbed.wait_exit(index).await?;
+
     let mut launcher = testbed.cluster.members[index].launcher().to_vec();
     launcher.extend([
         "env".to_owned(),
@@ -34,6 +35,7 @@ async fn jump(testbed: &mut Testbed) -> Result<()> {
     testbed.cluster.members[index].set_launcher(launcher);
     testbed.restart(index).await?;
     lead(testbed, index).await?;
+
     let fault = testbed.begin_fault("clock-jump", &[index], &[("seconds", json!(JUMPS_SECONDS))]);
     let hours = hours_of_log(testbed, index).len();
     for seconds in JUMPS_SECONDS {
@@ -42,6 +44,7 @@ async fn jump(testbed: &mut Testbed) -> Result<()> {
         // The member logs two lines, with the time of its wall clock.
         defragment_one(testbed, index).await?;
     }
+
     let hours = hours_of_log(testbed, index).split_off(hours);
     let different: std::collections::BTreeSet<_> = hours.iter().collect();
     ensure!(

@@ -44,11 +44,13 @@ async fn engine(testbed: &mut Testbed) -> Result<()> {
 async fn rot(testbed: &mut Testbed, name: &'static str, folder: &str) -> Result<()> {
     let index = testbed.follower().await?;
     testbed.kill(index).await?;
+
     let dir = testbed.cluster.members[index].data_dir().join(folder);
     let damage = damage(testbed, &dir)?;
     let fault = testbed.begin_fault(name, &[index], &[("at", json!(damage.to_string()))]);
     damage.make()?;
     testbed.start_process(index)?;
+
     let refusal = match start_result(testbed, index).await? {
         None => read_through(testbed, index).await?,
         refusal => refusal,
@@ -57,6 +59,7 @@ async fn rot(testbed: &mut Testbed, name: &'static str, folder: &str) -> Result<
         "{damage}: {}",
         refusal.as_deref().unwrap_or("the member keeps running")
     );
+
     match refusal {
         Some(_) if testbed.size() > 1 => membership::replace(testbed, index).await?,
         Some(_) => {
@@ -65,6 +68,7 @@ async fn rot(testbed: &mut Testbed, name: &'static str, folder: &str) -> Result<
         }
         None => testbed.record_ready(index),
     }
+
     testbed.end_fault(
         fault,
         "position of the damage, and the member's error",
@@ -78,14 +82,17 @@ async fn snapshot(testbed: &mut Testbed) -> Result<()> {
     let dir = testbed.work.path().join("backup");
     fs::create_dir(&dir)?;
     fs::write(dir.join("snapshot.db"), save(testbed, index).await?)?;
+
     let damage = damage(testbed, &dir)?;
     let at = [("at", json!(damage.to_string()))];
     let fault = testbed.begin_fault("rot-snapshot", &[index], &at);
     damage.make()?;
+
     let refused = restore(testbed, &damage.path, "refused")?;
     ensure!(refused.code != 0, "{damage} was accepted");
     damage.undo()?;
     restore(testbed, &damage.path, "restored")?.ok()?;
+
     let words = refused.stdout + &refused.stderr;
     fs::remove_dir_all(dir)?;
     testbed.end_fault(
@@ -115,6 +122,7 @@ fn restore(testbed: &Testbed, file: &Path, into: &str) -> Result<ToolOutput> {
         }
         Target::Catena | Target::InProcess => (target.program()?, &["restore"]),
     };
+
     let mut args: Vec<OsString> = words.iter().map(OsString::from).collect();
     args.extend([
         "--data-dir".into(),
@@ -134,9 +142,11 @@ async fn start_result(testbed: &mut Testbed, index: usize) -> Result<Option<Stri
         (status.leader != 0).then_some(true)
     })
     .await?;
+
     if ready {
         return Ok(None);
     }
+
     let log = testbed.cluster.members[index].log();
     let words = log
         .lines()
@@ -157,9 +167,11 @@ async fn read_through(testbed: &mut Testbed, index: usize) -> Result<Option<Stri
         let mut service = client.maintenance();
         service.defragment(pb::DefragmentRequest {}).await
     };
+
     let Err(status) = read.await else {
         return Ok(None);
     };
+
     if testbed.exited(index).await?.is_none() {
         testbed.kill(index).await?;
     }
@@ -216,8 +228,10 @@ fn damage(testbed: &mut Testbed, dir: &Path) -> Result<Damage> {
             files.push((entry.path(), entry.metadata()?.len()));
         }
     }
+
     files.sort();
     let total = files.iter().map(|(_, len)| len).sum::<u64>().max(1);
+
     for _ in 0..TRIES {
         let mut offset = testbed.random_below(0..total);
         let bit = testbed.random_below(0..8) as u8;

@@ -50,11 +50,13 @@ async fn full(testbed: &mut Testbed) -> Result<()> {
             break;
         }
     }
+
     let refused = no_space(&testbed.disks[index].mounted())?;
     testbed.disks[index].empty()?;
     if stopped.is_some() {
         testbed.restart(index).await?;
     }
+
     let state = stopped.unwrap_or_else(|| "it kept running".to_owned());
     testbed.end_fault(
         fault,
@@ -137,6 +139,7 @@ async fn fsync_fails(testbed: &mut Testbed) -> Result<()> {
     let what = "error=EIO:when=1";
     let injection =
         SyscallInjection::attach(testbed.work.path(), testbed.pid(index)?, SYNCS, what).await?;
+
     let status = testbed
         .wait_exit(index)
         .await

@@ -24,6 +24,7 @@ async fn ends(testbed: &mut Testbed) -> Result<()> {
     let leader = testbed.leader().await?;
     let args = [("ttl_s", json!(TTL_SECS))];
     let fault = testbed.begin_fault("lease-ends", &[leader], &args);
+
     // A run can have this fault twice, and the checker needs unique leases and tokens.
     let lease = testbed.endpoints.now_ns().cast_signed();
     let grant = LeaseGrant {
@@ -31,6 +32,7 @@ async fn ends(testbed: &mut Testbed) -> Result<()> {
         id: lease,
     };
     run_operation(testbed, Args::LeaseGrant(grant), None).await?;
+
     let due_ns = testbed.endpoints.now_ns() + TTL_SECS.unsigned_abs() * 1_000_000_000;
     let token = format!("the value of the lease {lease:x}");
     let put = Put {
@@ -41,6 +43,7 @@ async fn ends(testbed: &mut Testbed) -> Result<()> {
     };
     run_operation(testbed, Args::Put(put), Some(token)).await?;
     testbed.leader_killed_ns.push(testbed.endpoints.now_ns());
+
     let status = testbed.kill(leader).await?;
     testbed.restart(leader).await?;
     wait_until(
@@ -65,6 +68,7 @@ async fn ends(testbed: &mut Testbed) -> Result<()> {
         },
     )
     .await?;
+
     let late_ms = testbed.endpoints.now_ns().saturating_sub(due_ns) / 1_000_000;
     testbed.end_fault(
         fault,
@@ -82,6 +86,7 @@ async fn run_operation(testbed: &Testbed, args: Args, token: Option<String>) -> 
     let id = testbed
         .recorder
         .call(number, &endpoint.endpoint, called, token, now);
+
     let outcome = execute(&endpoint.client, &args).await;
     let recorded = testbed
         .recorder

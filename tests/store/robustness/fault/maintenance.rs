@@ -55,12 +55,14 @@ async fn compact_often(testbed: &mut Testbed) -> Result<()> {
             revision,
             physical: round % 2 == 0,
         });
+
         let endpoint = testbed.endpoints.by_index(round as usize);
         let number = testbed.recorder.new_client();
         let now = testbed.endpoints.now_ns();
         let id = testbed
             .recorder
             .call(number, &endpoint.endpoint, args.clone(), None, now);
+
         let outcome = execute(&endpoint.client, &args).await;
         done += u64::from(matches!(outcome, Outcome::Ok(_)));
         testbed
@@ -81,6 +83,7 @@ async fn move_leader(testbed: &mut Testbed) -> Result<()> {
         service
             .move_leader(pb::MoveLeaderRequest { target_id })
             .await?;
+
         let leads = wait_until("the chosen member leads", LEADS_TIMEOUT, async || {
             let status = testbed.endpoint(to).ok()?.client.status().await.ok()?;
             (status.leader == target_id).then_some(status.raft_term)

@@ -73,6 +73,7 @@ async fn heal(testbed: &mut Testbed) -> Result<()> {
     testbed.cluster.members[index].wipe()?;
     enable_healing(testbed, index);
     testbed.restart(index).await?;
+
     let new = wait_until("a new id", CHANGED_TIMEOUT, async || {
         id_of(testbed, index).await.ok().filter(|id| *id != old)
     })
@@ -99,15 +100,18 @@ async fn volumes_away(testbed: &mut Testbed) -> Result<()> {
     testbed.kill(0).await?;
     enable_healing(testbed, 0);
     testbed.restart(0).await?;
+
     let marker = dirs[0].with_added_extension("founded");
     wait_until("the marker", CHANGED_TIMEOUT, async || {
         marker.exists().then_some(())
     })
     .await?;
+
     for (index, dir) in dirs.iter().enumerate() {
         testbed.kill(index).await?;
         fs::rename(dir, dir.with_added_extension("away"))?;
     }
+
     for &index in all.iter().rev() {
         let warnings = |testbed: &Testbed| {
             testbed.cluster.members[index]
@@ -116,6 +120,7 @@ async fn volumes_away(testbed: &mut Testbed) -> Result<()> {
                 .count()
         };
         let before = warnings(testbed);
+
         enable_healing(testbed, index);
         testbed.start_process(index)?;
         wait_until("the member waits", CHANGED_TIMEOUT, async || {
@@ -123,11 +128,13 @@ async fn volumes_away(testbed: &mut Testbed) -> Result<()> {
         })
         .await?;
     }
+
     for (index, dir) in dirs.iter().enumerate() {
         testbed.kill(index).await?;
         fs::remove_dir_all(dir)?;
         fs::rename(dir.with_added_extension("away"), dir)?;
     }
+
     for member in &mut testbed.cluster.members {
         member.add_flag(NO_HEALING);
     }
@@ -153,6 +160,7 @@ async fn join(testbed: &mut Testbed) -> Result<usize> {
         peer_urls: vec![url.clone()],
         is_learner: true,
     };
+
     let id = wait_until("a learner is added", CHANGED_TIMEOUT, async || {
         let client = &testbed.endpoints.by_index(0).client;
         let had = client.members().await.ok()?;
@@ -164,9 +172,11 @@ async fn join(testbed: &mut Testbed) -> Result<usize> {
         added.into_inner().member.map(|member| member.id)
     })
     .await?;
+
     testbed.member_joined(&name, id);
     testbed.start_process(index)?;
     testbed.cluster.members[index].listening().await?;
+
     wait_until("the learner is promoted", CHANGED_TIMEOUT, async || {
         let client = &testbed.endpoints.by_index(0).client;
         let had = client.members().await.ok()?;
@@ -176,6 +186,7 @@ async fn join(testbed: &mut Testbed) -> Result<usize> {
         {
             return Some(());
         }
+
         let request = pb::MemberPromoteRequest { id };
         client
             .cluster()
@@ -186,6 +197,7 @@ async fn join(testbed: &mut Testbed) -> Result<usize> {
     })
     .await?;
     testbed.ready(index).await?;
+
     let endpoint = testbed.endpoints.add(&testbed.cluster.members[index])?;
     testbed.load.add_witness(&endpoint);
     testbed.end_fault(fault, "id of the new member", format!("{id:x}"))?;
@@ -202,6 +214,7 @@ async fn remove(testbed: &mut Testbed, index: usize, id: u64) -> Result<()> {
     let name = testbed.name(index);
     let fault = testbed.begin_fault("member-remove", &[index], &[]);
     testbed.endpoints.remove(&name);
+
     let left = wait_until("a member is removed", CHANGED_TIMEOUT, async || {
         let client = &testbed.endpoints.by_index(0).client;
         let had = client.members().await.ok()?;
@@ -241,6 +254,7 @@ async fn away(testbed: &mut Testbed) -> Result<()> {
     let index = testbed.follower().await?;
     let fault = testbed.begin_fault("away-until-snapshot", &[index], &[]);
     testbed.kill(index).await?;
+
     let before = installed(testbed, index);
     testbed.wait_for_operations(AWAY_OPERATIONS).await?;
     testbed.restart(index).await?;
@@ -248,6 +262,7 @@ async fn away(testbed: &mut Testbed) -> Result<()> {
         (installed(testbed, index) > before).then_some(())
     })
     .await?;
+
     testbed.end_fault(
         fault,
         "snapshots installed",

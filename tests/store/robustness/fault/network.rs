@@ -122,6 +122,7 @@ async fn everywhere(testbed: &mut Testbed, name: &'static str, verb: &str) -> Re
         ("1", "3"),
         ("3", "1"),
     ];
+
     let faults: Vec<_> = links
         .iter()
         .map(|(from, to)| [verb, from, to, percent.as_str()])
@@ -171,10 +172,12 @@ async fn cut(
         indexes,
         &[("ms", json!(millis)), ("rules", json!(words))],
     );
+
     for words in faults {
         net(testbed)?.fault(words).await?;
     }
     testbed.sleep_ms(millis).await;
+
     let counters = net(testbed)?.counters().await?;
     net(testbed)?.heal().await?;
     let packets: u64 = counters.iter().filter_map(|line| packets(line)).sum();

@@ -108,6 +108,7 @@ async fn cut(
         testbed.disks[*index].cut(pid).await
     });
     try_join_all(cuts).await?;
+
     let mut proof = Vec::new();
     for index in indexes {
         let status = testbed.wait_exit(*index).await?;
@@ -116,6 +117,7 @@ async fn cut(
         proof.push(format!("{disk}; {status}"));
         testbed.disks[*index].remount().await?;
     }
+
     for index in indexes {
         testbed.start_process(*index)?;
     }

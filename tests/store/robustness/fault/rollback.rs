@@ -79,6 +79,7 @@ async fn roll_back(testbed: &mut Testbed, index: usize, copy: &TempDir) -> Resul
             .count()
     };
     let before = detections(testbed);
+
     testbed.kill(index).await?;
     put_back(copy.path(), &testbed.cluster.members[index].data_dir())?;
     testbed.start_process(index)?;

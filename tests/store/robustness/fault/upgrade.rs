@@ -71,10 +71,12 @@ async fn upgrade_members(testbed: &mut Testbed, raises_level: bool) -> Result<()
         stop(testbed, index).await?;
         // The log is short, so the member may need a snapshot when it returns.
         testbed.wait_for_operations(1500).await?;
+
         let member = &mut testbed.cluster.members[index];
         member.set_program(None);
         CHECKS.iter().for_each(|flag| member.add_flag(flag));
         testbed.restart(index).await?;
+
         let line = match index == last {
             _ if !raises_level => "ready to serve client requests".to_owned(),
             true => "all members are upgraded".to_owned(),
@@ -82,15 +84,18 @@ async fn upgrade_members(testbed: &mut Testbed, raises_level: bool) -> Result<()
         };
         wait_for_log(&testbed.cluster.members[index], &line).await?;
         testbed.end_fault(fault, "log line", line)?;
+
         // Each version leads the other.
         for leader in [last, index] {
             move_leader(testbed, leader).await?;
             testbed.wait_for_operations(300).await?;
         }
     }
+
     if raises_level {
         older_release_is_refused(testbed).await?;
     }
+
     for member in &testbed.cluster.members {
         ensure!(!member.log().contains("found different hash values"));
     }
@@ -102,11 +107,13 @@ async fn older_release_is_refused(testbed: &mut Testbed) -> Result<()> {
     wait_for_log(&testbed.cluster.members[0], "all members are upgraded").await?;
     let fault = testbed.begin_fault("downgrade", &[0], &[]);
     stop(testbed, 0).await?;
+
     let member = &mut testbed.cluster.members[0];
     member.set_program(Some(release_of_level_0()?));
     member.add_flag("--feature-gates=InitialCorruptCheck=false,CompactHashCheck=false");
     member.add_flag("--corrupt-check-time=0");
     member.add_flag("--initial-cluster-state=existing");
+
     let empty = testbed.work.path().join("empty");
     for (dir, error) in [
         (empty, "the cluster was upgraded"),
@@ -117,6 +124,7 @@ async fn older_release_is_refused(testbed: &mut Testbed) -> Result<()> {
         testbed.wait_exit(0).await?;
         wait_for_log(&testbed.cluster.members[0], error).await?;
     }
+
     testbed.cluster.members[0].set_program(None);
     testbed.restart(0).await?;
     testbed.end_fault(fault, "refused starts", 2)

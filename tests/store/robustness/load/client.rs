@@ -69,6 +69,7 @@ pub(crate) async fn client(context: LoadContext, seed: u64, secure: bool) -> Res
             let endpoint = context.endpoints.by_index(random.random_range(0..60));
             auth_token = login(&endpoint.client).await?.or(auth_token);
         }
+
         let sent = send_next(&context, number, auth_token.as_deref(), &mut random);
         let pause = match sent.await? {
             OperationResult::Done => PAUSE,
@@ -111,6 +112,7 @@ async fn send_next(
     if let Args::Compact(compact) = &mut args {
         compact.revision = compact.revision.min(context.endpoints.last_witnessed());
     }
+
     // Only `root` may compact and hash.
     let client = match auth_token {
         Some(token) if !matches!(args, Args::Compact(_) | Args::Hashkv(_)) => {
@@ -118,9 +120,11 @@ async fn send_next(
         }
         _ => endpoint.client.clone(),
     };
+
     let recorder = &context.recorder;
     let called = context.endpoints.now_ns();
     let id = recorder.call(number, &endpoint.endpoint, args.clone(), token, called);
+
     let outcome = execute(&client, &args).await;
     let result = match &outcome {
         Outcome::Ok(_) => OperationResult::Done,
@@ -130,6 +134,7 @@ async fn send_next(
         Outcome::Fail(_) => OperationResult::Failed,
         Outcome::Unknown(_) => OperationResult::Unknown,
     };
+
     if matches!(result, OperationResult::Done) {
         context.done.fetch_add(1, Ordering::Relaxed);
     }

@@ -106,6 +106,7 @@ impl Load {
         for (_, progress, _) in &self.watchers {
             progress.end_at(revision);
         }
+
         let ended = wait_until(
             "all watches have received all events",
             WATCHED_TIMEOUT,
@@ -117,6 +118,7 @@ impl Load {
                 all.then_some(())
             },
         );
+
         let ended = ended.await;
         let late: Vec<_> = self
             .watchers
@@ -129,6 +131,7 @@ impl Load {
             "not all watches have reached revision {revision}: {}",
             late.join(", ")
         );
+
         self.watchers.clear();
         Ok(())
     }
@@ -155,6 +158,7 @@ fn watch_args(number: usize) -> WatchArgs {
         start_revision: 1,
         ..WatchArgs::default()
     };
+
     match number % 6 {
         0 => WatchArgs {
             prev_kv: true,

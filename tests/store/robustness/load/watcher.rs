@@ -89,6 +89,7 @@ pub(crate) async fn watcher(context: LoadContext, options: WatcherOptions, progr
             Some(endpoint) => endpoint.clone(),
             None => context.endpoints.by_index(random.random_range(0..60)),
         };
+
         let mut args = WatchArgs {
             start_revision: next,
             ..options.args.clone()
@@ -98,11 +99,13 @@ pub(crate) async fn watcher(context: LoadContext, options: WatcherOptions, progr
         if !resumes {
             args = context.workload.lock().watch();
         }
+
         let session = WatchSession {
             resumes,
             witness: options.witness_of.is_some(),
             ..WatchSession::new(&context, &endpoint, &progress)
         };
+
         let stays = match options.witness_of {
             Some(_) => Duration::MAX,
             None => Duration::from_millis(random.random_range(1..STAYS_MS_MAX)),
@@ -174,6 +177,7 @@ impl<'a> WatchSession<'a> {
         until: Option<Instant>,
     ) -> Result<()> {
         use pb::watch_request::RequestUnion;
+
         let mut stream = WatchStream::open(&self.endpoint.client);
         stream.send(RequestUnion::CreateRequest(request)).await?;
         let mut created = false;
@@ -186,6 +190,7 @@ impl<'a> WatchSession<'a> {
             if leaves || self.progress.is_complete() {
                 return Ok(());
             }
+
             let Ok(response) = timeout(QUIET, stream.next_or_end()).await else {
                 if created && ending {
                     stream.progress().await?;
@@ -198,6 +203,7 @@ impl<'a> WatchSession<'a> {
             let Some(response) = response? else {
                 anyhow::bail!("the watch stream ended");
             };
+
             let mut response = response?;
             created |= response.created;
             if let Some(until) = self.progress.until()
@@ -225,6 +231,7 @@ impl<'a> WatchSession<'a> {
             self.next = self.next.max(response.compact_revision);
             return true;
         }
+
         if response.created {
             self.record(WatchEvent::Created {
                 revision: header.revision,
@@ -235,6 +242,7 @@ impl<'a> WatchSession<'a> {
             }
             return false;
         }
+
         if response.events.is_empty() {
             let scope = if response.watch_id == -1 {
                 Scope::Stream
@@ -246,11 +254,13 @@ impl<'a> WatchSession<'a> {
             self.saw(revision);
             return false;
         }
+
         self.record(WatchEvent::Batch {
             revision: header.revision,
             fragment: response.fragment,
             events: response.events.iter().map(change).collect(),
         });
+
         let last = response.events.last().and_then(Event::kv);
         if let Some(kv) = last.filter(|_| !response.fragment) {
             self.saw(kv.view().mod_revision);

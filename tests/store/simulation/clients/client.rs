@@ -61,6 +61,7 @@ pub(crate) async fn run_client(
         if cluster.process(id).is_none() && !rng.once_in(20) {
             continue;
         }
+
         let request = workload.0.lock().next(number);
         // The history cannot be validated if a revision is compacted before any witness has received it.
         if matches!(&request.args, Args::Compact(compact) if compact.revision > seen.highest() + 1)
@@ -71,6 +72,7 @@ pub(crate) async fn run_client(
         else {
             continue;
         };
+
         workload.0.lock().observe(&ended);
         match &ended.outcome {
             Outcome::Unknown(_) => count_event(Event::OutcomeUnknown),
@@ -80,6 +82,7 @@ pub(crate) async fn run_client(
             }
             Outcome::Ok(_) => {}
         }
+
         if ended.is_unknown() {
             number = cluster.recorder().new_client();
         }
@@ -145,6 +148,7 @@ async fn send(
     let Some(process) = cluster.process(id) else {
         return not_sent("connection refused");
     };
+
     let (kv, node) = (process.core.kv(), process.node.clone());
     let call = process.call(async move {
         match (user, args) {
@@ -154,9 +158,11 @@ async fn send(
             (_, args) => execute(kv.as_ref(), args).await,
         }
     });
+
     let response = with_timeout(cluster.settings().timeout, call)
         .await
         .flatten();
+
     sim::sleep(rng.micros(ONE_WAY_MICROS_MAX)).await;
     match response {
         // If the member has ended before the response arrived, no response was sent.

@@ -117,6 +117,7 @@ pub(crate) async fn run_user(cluster: Cluster, user: &str, rng: SimRng, done: im
         let Some(process) = pick_process(&cluster, &rng).await else {
             continue;
         };
+
         match rng.below(20) {
             0..3 => {
                 let session = login(&cluster, &process, user, &rng).await;
@@ -145,6 +146,7 @@ async fn maybe_revoke(cluster: &Cluster, via: &Process, user: &str, rng: &SimRng
     if !rng.once_in(RACE_ONCE_IN) {
         return;
     }
+
     let user = user.to_owned();
     let revocation = match rng.once_in(2) {
         true => AuthChange::RevokeRole {
@@ -209,6 +211,7 @@ pub(super) async fn propose_put(
     let request = Request::Put(put);
     let (reader, operation) = (node.reader(), Operation::Command(&request));
     let was_permitted = reader.is_auth_enabled() && reader.authorize(&identity, operation).is_ok();
+
     let outcome = node.propose(Command { identity, request }).await;
     let outcome = outcome.map_err(|error| Status::unavailable(error.to_string()))?;
     match outcome.result {

@@ -146,6 +146,7 @@ pub(crate) async fn run_witness(cluster: Cluster, id: u64, seen: WitnessProgress
             sim::sleep(RETRY).await;
             continue;
         };
+
         let watch = RecordedWatch::new(&cluster, id);
         let args = WatchArgs {
             key: vec![0].into(),
@@ -158,9 +159,11 @@ pub(crate) async fn run_witness(cluster: Cluster, id: u64, seen: WitnessProgress
             sim::sleep(RETRY).await;
             continue;
         };
+
         if next > 1 {
             count_event(Event::WatchResumed);
         }
+
         loop {
             match watcher.next().await {
                 Ok(response) => {
@@ -197,12 +200,14 @@ pub(crate) async fn run_watcher(
         if running.is_empty() {
             continue;
         }
+
         let process = rng.pick(&running).clone();
         let watch = RecordedWatch::new(&cluster, process.id);
         let args = any_watch(&cluster, &process, &rng);
         let Some(mut watcher) = watch.create(&process, args).await else {
             continue;
         };
+
         let end = sim::now() + Duration::from_millis(500 + rng.below(6000));
         loop {
             let left = end.saturating_sub(sim::now());
@@ -217,6 +222,7 @@ pub(crate) async fn run_watcher(
                     break;
                 }
             }
+
             if rng.once_in(10) {
                 watcher.request_progress();
             }
@@ -232,6 +238,7 @@ fn any_watch(cluster: &Cluster, process: &Process, rng: &SimRng) -> WatchArgs {
         1 => ("k".to_owned(), "l".to_owned()),
         _ => ("\0".to_owned(), "\0".to_owned()),
     };
+
     // A revision near that of the member, before or after it.
     let near = process.state().1 - 20 + rng.below(25) as i64;
     WatchArgs {

@@ -140,6 +140,7 @@ impl Cluster {
             Some((runtime, host.initial.clone(), host.process_number))
         })?;
         self.record_event(id, process_number, ProcessEvent::Start);
+
         let store = self.settings().store.clone();
         let observer = self.0.invariants.observer(id, self.disk(id), store);
         let process = (id, process_number);
@@ -149,9 +150,11 @@ impl Cluster {
             observer.clone()
         };
         let started = Process::start(self, process, runtime, initial, checks).await;
+
         if self.with(id, |host| host.process_number) != process_number {
             return None;
         }
+
         let process = match started {
             Ok(process) => Arc::new(process),
             Err(error) => {
@@ -161,6 +164,7 @@ impl Cluster {
         };
         sim::trace(|| format!("member {id:x} starts: {:?}", process.state()));
         observer.started(process.node.reader());
+
         self.with(id, |host| {
             host.process = Some(process.clone());
             // A faulty disk may have failed to save it.
@@ -169,11 +173,13 @@ impl Cluster {
             }
             host.starting = false;
         });
+
         let (cluster, node) = (self.clone(), process.node.clone());
         sim::spawn(async move {
             let reason = node.stopped().await;
             cluster.stopped(id, process_number, &reason);
         });
+
         let cluster = self.clone();
         sim::spawn(async move {
             // A process that has crashed before this task began would never end the call.
@@ -216,6 +222,7 @@ impl Cluster {
             return;
         }
         sim::trace(|| format!("member {id:x} stops: {reason}"));
+
         let removed = *reason == StopCause::Removed && self.0.invariants.is_removed(id);
         if may_stop && !removed {
             count_event(Event::StoppedByDisk);
@@ -238,6 +245,7 @@ impl Cluster {
             host.machine.crash(crash);
             (host.process.take(), process_number)
         });
+
         let Some(process) = process else {
             return;
         };

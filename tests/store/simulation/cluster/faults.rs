@@ -177,6 +177,7 @@ impl Faults {
             Crash::Reordered => "power cut with reordered sectors",
         };
         self.record_start(fault, &ids);
+
         count_event(match how {
             Crash::Kill => Event::Kill,
             Crash::Power => Event::PowerCut,
@@ -188,8 +189,10 @@ impl Faults {
         if how != Crash::Kill {
             self.wait_for_unsynced_data(&ids).await;
         }
+
         let ran = ids.iter().filter(|id| self.cluster.process(**id).is_some());
         let ran = ran.count();
+
         for id in &ids {
             self.cluster.crash(*id, how);
         }
@@ -272,14 +275,17 @@ impl Faults {
         if self.rng.once_in(2) {
             others = vec![*self.rng.pick(&others)];
         }
+
         self.record_start("rejected links", &[id]);
         for other in &others {
             self.cluster.net().reject(id, *other, true);
         }
+
         self.wait().await;
         for other in &others {
             self.cluster.net().reject(id, *other, false);
         }
+
         let links = json!(others.len());
         self.record_end("rejected links", &[id], "links changed", links);
     }
@@ -291,6 +297,7 @@ impl Faults {
         if others.is_empty() {
             return;
         }
+
         let filter = |is_filtered| {
             for other in &others {
                 self.cluster
@@ -298,6 +305,7 @@ impl Faults {
                     .set(*other, id, |link| link.filtered = is_filtered);
             }
         };
+
         self.record_start("dropped calls", &[id]);
         filter(true);
         self.wait().await;
@@ -346,6 +354,7 @@ impl Faults {
         if others.is_empty() {
             return;
         }
+
         let to = *self.rng.pick(&others);
         let (from, to) = match self.rng.once_in(2) {
             true => (from, to),
@@ -354,6 +363,7 @@ impl Faults {
         self.record_start(fault, &[from, to]);
         self.cluster.net().set(from, to, change);
         self.wait().await;
+
         let healthy = Link::default();
         self.cluster.net().set(from, to, |link| *link = healthy);
         self.record_end(fault, &[from, to], "links changed", json!(1));
@@ -366,6 +376,7 @@ impl Faults {
         if others.is_empty() {
             return;
         }
+
         let (delay, loss) = (
             *self.rng.pick(&[5_000, 50_000, 400_000]),
             *self.rng.pick(&[0, 3, 10]),
@@ -377,12 +388,14 @@ impl Faults {
                 link.lost_once_in = loss;
             });
         }
+
         self.wait().await;
         for to in &others {
             self.cluster
                 .net()
                 .set(from, *to, |link| *link = Link::default());
         }
+
         let links = json!(others.len());
         self.record_end("slow and lossy links", &[from], "links changed", links);
     }
@@ -422,18 +435,22 @@ impl Faults {
         if corrupted || self.cluster.invariants().staying_voters() < 3 {
             return;
         }
+
         let id = *self.rng.pick(&ids);
         self.record_start("flipped bit", &[id]);
         self.cluster.crash(id, Crash::Kill);
+
         let folder = *self.rng.pick(&[LOG_DIR, ENGINE_DIR]);
         let file = self.cluster.corrupt(id, folder);
         if folder == ENGINE_DIR && file.is_some() {
             count_event(Event::EngineRot);
         }
+
         let started = self.cluster.start(id).await;
         sim::trace(|| format!("member {id:x} with a flipped bit in {file:?}: {started:?}"));
         self.wait().await;
         self.operator.replace(id).await;
+
         let file = format!("{file:?}");
         self.record_end("flipped bit", &[id], "damaged file", json!(file));
     }

@@ -36,6 +36,7 @@ impl Operator {
         while !done() {
             sim::sleep(Duration::from_millis(500 + self.rng.below(2500))).await;
             self.tidy().await;
+
             let first = self.cluster.settings().members;
             let now = self.cluster.ids().len();
             match self.rng.below(10) {
@@ -87,6 +88,7 @@ impl Operator {
         let Some(via) = self.any() else {
             return false;
         };
+
         let url = format!("http://x{}:2380", self.rng.below(1 << 40));
         let node = via.node.clone();
         let add = via.call(async move {
@@ -97,9 +99,11 @@ impl Operator {
         });
         let added = with_timeout(TIMEOUT, add).await.flatten();
         sim::trace(|| format!("operator adds a member: {added:?}"));
+
         let Some(Ok((Member { id, .. }, _))) = added else {
             return false;
         };
+
         count_event(Event::MemberAdded);
         self.start_new(id).await;
         if learner {
@@ -139,6 +143,7 @@ impl Operator {
         if self.rng.once_in(2) && self.heal(id).await {
             return;
         }
+
         let end = sim::now() + REPLACED_WITHIN;
         while self.cluster.ids().contains(&id) {
             assert!(
@@ -149,6 +154,7 @@ impl Operator {
             self.tidy().await;
             sim::sleep(Duration::from_millis(200)).await;
         }
+
         if self.grow(false).await {
             count_event(Event::MemberReplaced);
         }
@@ -162,13 +168,16 @@ impl Operator {
         else {
             return false;
         };
+
         let request = PlaceRequest {
             peer_urls: old.peer_urls,
             new_id: 1 + self.rng.below(1 << 60),
             old_ids: None,
         };
+
         self.cluster.invariants().expect_removal(id);
         self.cluster.crash(id, Crash::Kill);
+
         let end = sim::now() + 3 * TIMEOUT;
         while let Some(via) = self.any().filter(|_| sim::now() < end) {
             let (node, mut request) = (via.node.clone(), request.clone());
@@ -176,6 +185,7 @@ impl Operator {
             let answer = via.call(async move { node.grant_place(&request).await });
             let answer = with_timeout(TIMEOUT, answer).await.flatten();
             sim::trace(|| format!("member {id:x} asks for a place: {answer:?}"));
+
             match answer {
                 Some(Ok(place)) => {
                     assert_ne!(place.member_id, id, "a member without data keeps its id");

@@ -65,6 +65,7 @@ impl Process {
             inner: runtime.tasks,
             pause: pause.clone(),
         });
+
         let settings = cluster.settings();
         let identity = identity::open(&runtime, Path::new(DATA_DIR), CLUSTER_ID, id)?;
         let config = Config {
@@ -84,6 +85,7 @@ impl Process {
             observer,
             ..Config::new(DATA_DIR, identity)
         };
+
         let introducer = config.introducer.clone();
         let network = cluster.net().port(id, introducer.clone());
         let start = Node::start_on::<Sim>(runtime.clone(), network, config);
@@ -91,6 +93,7 @@ impl Process {
         if let Some(contact) = cluster.first_contact(id) {
             contact.deliver(&node).await;
         }
+
         let service = PausableService {
             inner: node.service(),
             pause: pause.clone(),
@@ -98,6 +101,7 @@ impl Process {
         if cluster.process_number(id) == process_number {
             cluster.net().attach(id, Arc::new(service));
         }
+
         let server = settings.server(&name(id));
         let core = MemberCore::open(server, runtime.clone(), node.clone());
         Ok(Self {

@@ -47,6 +47,7 @@ impl Change {
         let Self::Write { mut offset, data } = self else {
             return vec![self];
         };
+
         let mut sectors = Vec::new();
         let mut rest = &data[..];
         while !rest.is_empty() {
@@ -130,6 +131,7 @@ impl FileContent {
                     }
                     count_event(Event::SectorsReordered);
                 }
+
                 let kept = pending.into_iter().filter(|(_, kept)| *kept);
                 self.pending = kept.map(|(change, _)| change).collect();
                 self.sync();

@@ -126,6 +126,7 @@ impl SimDisk {
         state.generation += 1;
         state.syncs_until_failure = None;
         sim::trace(|| format!("{} disk: {crash:?}", self.name));
+
         if crash != Crash::Kill {
             let keep = self.rng.below(state.pending.len() as u64 + 1) as usize;
             if keep < state.pending.len() {
@@ -136,6 +137,7 @@ impl SimDisk {
             }
             state.current.clone_from(&state.durable);
         }
+
         for file in state.current.values().flatten() {
             file.lock().crash(crash, &self.rng);
         }
@@ -177,10 +179,12 @@ impl SimDisk {
         let content = state.current.get(path).and_then(Option::as_ref);
         let mut content = content.expect("the file exists").lock();
         Arc::make_mut(&mut content.durable)[byte] ^= 1 << bit;
+
         // The file may have been truncated since its last sync.
         if let Some(current) = Arc::make_mut(&mut content.current).get_mut(byte) {
             *current ^= 1 << bit;
         }
+
         sim::trace(|| {
             format!(
                 "{} disk: bit {bit} of byte {byte} of {path:?} rots",
@@ -266,6 +270,7 @@ impl SimDisk {
                 (path.clone(), node.map(|image| Arc::new(Mutex::new(image))))
             })
             .collect();
+
         Self {
             name: format!("image of {}", self.name),
             state: Mutex::new(DiskState {

@@ -69,6 +69,7 @@ impl Disk for DiskHandle {
                 }
             }
         })?;
+
         Ok(Arc::new(OpenFile {
             disk: self.disk.clone(),
             path: path.to_owned(),
@@ -83,6 +84,7 @@ impl Disk for DiskHandle {
         self.with(|state| {
             let mut above: Vec<_> = path.ancestors().collect();
             above.reverse();
+
             for dir in above {
                 match state.current.get(dir) {
                     Some(None) => {}
@@ -123,6 +125,7 @@ impl Disk for DiskHandle {
         if to.extension().is_some_and(|extension| extension == "wal") {
             count_event(Event::LogRotated);
         }
+
         self.with(|state| {
             let moved = state
                 .current
@@ -134,6 +137,7 @@ impl Disk for DiskHandle {
             if moved.is_empty() {
                 return Err(not_found(from));
             }
+
             let mut changes: Vec<_> = moved.iter().map(|(path, _)| removal(path)).collect();
             changes.extend(moved.into_iter().map(|(path, node)| {
                 let below = path.strip_prefix(from).unwrap_or(Path::new(""));
@@ -268,6 +272,7 @@ impl File for OpenFile {
                 data: fitting.to_vec(),
             });
         }
+
         match refused.is_empty() {
             true => Ok(()),
             false => Err(self.full()),
@@ -305,6 +310,7 @@ impl File for OpenFile {
         let left = &mut self.disk.state.lock().syncs_until_failure;
         let fails = *left == Some(0);
         *left = left.and_then(|left| left.checked_sub(1));
+
         let mut content = self.content.lock();
         let (name, path) = (&self.disk.name, &self.path);
         sim::trace(|| match fails {
@@ -314,11 +320,13 @@ impl File for OpenFile {
                 content.describe_pending()
             ),
         });
+
         if fails {
             count_event(Event::SyncFailed);
             content.drop_pending();
             return Err(io::Error::other("input/output error"));
         }
+
         content.sync();
         Ok(())
     }

@@ -54,6 +54,7 @@ impl Access {
             return;
         }
         self.next = index + 1;
+
         for Command { identity, request } in decode(entry.commands) {
             match request {
                 Request::Auth(change) => {
@@ -87,6 +88,7 @@ impl Access {
         let Some(last) = reader.applied().map(|applied| applied.index) else {
             return;
         };
+
         for (index, puts) in self.puts.range(first..=last) {
             for (key, is_permitted) in puts {
                 let get = pb::RangeRequest {
@@ -102,6 +104,7 @@ impl Access {
                 );
             }
         }
+
         if let Some((_, model)) = self.models.range(first..=last).next_back() {
             assert_eq!(
                 model.describe_member(reader),
@@ -236,6 +239,7 @@ impl Model {
             let roles = auth.roles_of(&name).unwrap();
             (name, roles, hash)
         };
+
         let role = |name: String| {
             let permissions = auth.permissions_of(&name).unwrap().into_iter();
             (name, permissions.map(|p| (p.key, p.perm_type)).collect())
@@ -246,6 +250,7 @@ impl Model {
             let decision = reader.authorize(&identity, Operation::Command(&put));
             decision.is_ok()
         };
+
         let tokens = self.tokens.iter();
         Description {
             status: (auth.is_enabled(), auth.revision()),

@@ -62,6 +62,7 @@ impl DurableLogs {
                 logs.corrupted.insert(id);
                 continue;
             }
+
             match durable_log(&cluster.disk(id)) {
                 Ok(log) => {
                     if log.last() < cluster.forgotten(id) {
@@ -177,6 +178,7 @@ impl Disks {
         let applied: Vec<_> = running
             .filter_map(|process| Some((process.id, process.node.reader().applied()?)))
             .collect();
+
         // Voters at that time may have been removed since. Their disks still count.
         let voted = applied
             .iter()
@@ -187,6 +189,7 @@ impl Disks {
             self.check_entries(*id, log, entries);
             self.check_progress(cluster, *id, log);
         }
+
         for (id, applied) in applied {
             check_durable(&logs, entries, id, applied);
         }
@@ -221,6 +224,7 @@ impl Disks {
             "simulation invariant 9: the log of member {id:x} is purged to {:?}, and its engine has {engine:?}",
             log.purged
         );
+
         let term = |vote: Option<VoteRecord>| vote.map(|vote| vote.term);
         assert!(
             term(log.vote) >= term(before.vote),
@@ -232,6 +236,7 @@ impl Disks {
             log.purged >= before.purged,
             "simulation invariant 8: the purged index of member {id:x} goes back"
         );
+
         let leads = cluster.process(id).and_then(|process| process.led_term());
         if let Some((term, last)) = before.led
             && leads == Some(term)
@@ -241,6 +246,7 @@ impl Disks {
                 "simulation invariant 4: member {id:x} leads {term} and has lost {last:?}"
             );
         }
+
         let led = leads.and_then(|term| Some((term, log.last()?)));
         let now = Durable {
             vote: log.vote,

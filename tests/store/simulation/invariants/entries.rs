@@ -37,6 +37,7 @@ impl Entries {
             checksum: checksum(entry.commands),
             revision: entry.revision,
         };
+
         match self.committed.get(&index) {
             Some(known) => {
                 assert!(
@@ -54,6 +55,7 @@ impl Entries {
                 self.committed.insert(index, new);
             }
         }
+
         if let Some(voters) = &entry.voters {
             self.configure(index, voters);
         }

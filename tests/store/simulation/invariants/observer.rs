@@ -108,6 +108,7 @@ impl Observer for MemberObserver {
             );
         }
         self.invariants.0.entries.lock().applied(self.id, entry);
+
         let mut access = self.invariants.0.access.lock();
         access.execute(entry);
         if let Some(reader) = self.reader.get() {
@@ -131,12 +132,14 @@ impl Observer for MemberObserver {
             "simulation invariant 8: member {:x} goes back from {before:?} to a snapshot of {position:?}",
             self.id
         );
+
         count_event(Event::SnapshotInstalled);
         self.invariants
             .0
             .disks
             .lock()
             .record_engine(self.id, position);
+
         let entries = self.invariants.0.entries.lock();
         entries.installed(self.id, position, revision);
         if let Some(reader) = self.reader.get() {

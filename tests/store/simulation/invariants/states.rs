@@ -68,11 +68,13 @@ impl States {
             compacted: reader.compacted(),
             purged: status.purged,
         };
+
         assert!(
             status.purged <= status.applied,
             "simulation invariant 9: member {:x} has purged what it has not applied: {status:?}",
             process.id
         );
+
         let before = self.last.insert(process.id, now);
         let Some(before) = before.filter(|before| before.process_number == now.process_number)
         else {
@@ -83,6 +85,7 @@ impl States {
             "simulation invariant 8: member {:x} goes back to {status:?}",
             process.id
         );
+
         if before.purged < now.purged {
             count_event(Event::LogPurged);
         }

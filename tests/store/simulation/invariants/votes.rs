@@ -33,12 +33,14 @@ impl Votes {
             candidate,
             elected,
         } = vote;
+
         let highest = self.terms.entry(voter).or_default();
         assert!(
             term >= *highest,
             "simulation invariant 8: member {voter:x} goes back from term {highest} to {term}"
         );
         *highest = term;
+
         if elected {
             let leader = *self.elected.entry(term).or_insert(candidate);
             assert_eq!(

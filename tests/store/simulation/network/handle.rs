@@ -78,12 +78,14 @@ impl NetworkHandle {
                 )
             });
         };
+
         trace_event("asks", &body);
         if !net.connect(self.from, to).await {
             trace_event("is lost", &body);
             return future::pending().await;
         }
         net.record_arrival(from, to, number);
+
         let Some((end, service)) = net
             .accepting(from, to)
             .filter(|(end, _)| Some(*end) == peer)
@@ -91,6 +93,7 @@ impl NetworkHandle {
             count_event(Event::CallUnreachable);
             return Err(unreachable("connection refused"));
         };
+
         trace_event("arrives", &body);
         self.duplicate((end, &service), method, &body);
         let (answer, answered) = oneshot::channel();
@@ -98,6 +101,7 @@ impl NetworkHandle {
             // The caller may have given up.
             let _gone = answer.send(service.call(from, method, body).await);
         });
+
         let answer = answered.await.unwrap_or(Err(lost("the peer crashed")));
         match net.transmit(end, from).await {
             true => {
@@ -117,6 +121,7 @@ impl NetworkHandle {
         if !DUPLICATED_METHODS.contains(&method) || once_in == 0 || !net.rng.once_in(once_in) {
             return;
         }
+
         let (service, body) = (service.clone(), body.clone());
         let later = net.rng.micros(DUPLICATE_MICROS_MAX);
         net.run(end, async move {
@@ -145,10 +150,12 @@ impl Network for NetworkHandle {
             if !self.net.is_alive(self.from) {
                 return Err(unreachable("this process has crashed"));
             }
+
             let exchange = std::pin::pin!(async {
                 let peer = self.introduce(to).await?;
                 self.exchange((to, peer), method, body).await
             });
+
             let timeout = std::pin::pin!(sim::sleep(timeout));
             match future::select(exchange, timeout).await {
                 Either::Left((answer, _)) => answer,
@@ -167,12 +174,14 @@ impl Network for NetworkHandle {
             if !net.connect(self.from, to).await || !net.transmit(self.from, to).await {
                 return Err(unreachable("connection timed out"));
             }
+
             let Some((end, service)) = net
                 .accepting(self.from.member, to)
                 .filter(|(end, _)| Some(*end) == peer)
             else {
                 return Err(unreachable("connection refused"));
             };
+
             let (ours, theirs) = Stream::open(net, (self.from, end), method);
             net.run(end, service.stream(self.from.member, method, theirs));
             Ok(ours)

@@ -197,17 +197,21 @@ impl SimNetwork {
         let spread = link.micros_max.saturating_sub(link.micros_min);
         let time = Duration::from_micros(link.micros_min) + self.rng.micros(spread);
         sim::sleep(time).await;
+
         let is_blocked = || self.link(from.member, to).blocked;
         if is_blocked() {
             count_event(Event::MessageHeld);
         }
+
         while is_blocked() {
             sim::sleep(RETRY).await;
         }
+
         let cut = self.link(from.member, to).cut;
         if cut {
             count_event(Event::MessageCut);
         }
+
         let lost = link.lost_once_in > 0 && self.rng.once_in(link.lost_once_in);
         if lost {
             count_event(Event::MessageLost);

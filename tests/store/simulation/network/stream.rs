@@ -52,15 +52,18 @@ impl Stream {
             to: [to_one.downgrade(), to_other.downgrade()],
             broken: Mutex::new(false),
         });
+
         let mut state = net.state.lock();
         state.streams.retain(|stream| stream.strong_count() > 0);
         state.streams.push(Arc::downgrade(&stream));
         if method == SNAPSHOT {
             *state.snapshots.entry(other.member).or_default() += 1;
         }
+
         drop(state);
         stream.clone().pump((one, other), from_one, to_other);
         stream.pump((other, one), from_other, to_one);
+
         let one = Duplex {
             tx: one_tx,
             rx: one_rx,
@@ -111,6 +114,7 @@ impl Stream {
                 }
             }
         };
+
         // The task ends when either end is dropped or the stream breaks.
         sim::spawn(transmit);
     }
@@ -144,6 +148,7 @@ impl Stream {
                 )
             });
         };
+
         trace_event("leaves");
         let mut stuck_since = None;
         loop {
@@ -152,6 +157,7 @@ impl Stream {
             let link = self.net.link(from.member, to.member);
             let is_held = link.blocked || (link.holds_snapshots && self.method == SNAPSHOT);
             let across = !is_held && self.net.transmit(from, to.member).await;
+
             if *self.broken.lock() {
                 return false;
             }
@@ -159,6 +165,7 @@ impl Stream {
                 trace_event("arrives");
                 return true;
             }
+
             let since = *stuck_since.get_or_insert_with(sim::now);
             if is_held {
                 count_event(Event::MessageHeld);

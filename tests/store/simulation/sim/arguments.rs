@@ -43,6 +43,7 @@ impl Options {
                 let parsed = value.parse::<u64>();
                 parsed.map_err(|_| format!("{name} takes a number, not {value:?}\n{USAGE}"))
             };
+
             match name {
                 "--seeds" => options.seeds = Some(number()?),
                 "--from" => options.from = number()?,
@@ -77,6 +78,7 @@ pub(crate) fn read_arguments() -> Arguments {
     if others.iter().any(|arg| arg == "--help" || arg == "-h") {
         println!("{USAGE}\n");
     }
+
     let program = std::env::args_os().take(1);
     let others = others.into_iter().map(OsString::from);
     let mut arguments = Arguments::from_iter(program.chain(others));

@@ -131,6 +131,7 @@ impl SeedRun {
             true => 1,
             false => threads.min(seeds as usize),
         };
+
         let over = AtomicBool::new(false);
         thread::scope(|scope| {
             let workers = (0..threads).map(|_| {
@@ -142,15 +143,18 @@ impl SeedRun {
                 });
                 (worker, steps)
             });
+
             let (workers, steps): (Vec<_>, Vec<_>) = workers.unzip();
             let over = &over;
             let monitor = scope.spawn(move || self.watch_for_stalls(&steps, over));
+
             for worker in workers {
                 worker.join().expect("a run catches its panics");
             }
             over.store(true, Ordering::Relaxed);
             monitor.thread().unpark();
         });
+
         let failed = self.failed.lock();
         assert!(failed.is_empty(), "seeds that failed: {failed:?}");
     }
@@ -161,6 +165,7 @@ impl SeedRun {
         if seed >= self.end || self.failed.lock().len() >= FAILURES_MAX {
             return false;
         }
+
         let by_rule = seed <= self.repeated_up_to && seed.is_multiple_of(REPEATED_ONCE_IN);
         let twice = by_rule || options().twice;
         let retention = match twice {
@@ -168,6 +173,7 @@ impl SeedRun {
             true => Retention::All,
             false => Retention::Nothing,
         };
+
         let first = run(scenario, seed, retention);
         let mut failure = first.failure();
         if retention == Retention::Nothing && failure.is_some() {
@@ -178,10 +184,12 @@ impl SeedRun {
             let second = run(scenario, seed, Retention::All);
             failure = first.trace.difference(&second.trace).or(second.failure());
         }
+
         if let Some(failure) = failure {
             self.report(seed, &failure);
         }
         self.coverage.lock().add(&first.coverage);
+
         let done = self.done.fetch_add(1, Ordering::Relaxed) + 1;
         if done.is_multiple_of(PROGRESS_INTERVAL) {
             println!("{}: {done} seeds are done", self.test);
@@ -294,6 +302,7 @@ pub(crate) fn run<F: Future<Output = ()>>(
     RUNNING.set(Some(seed));
     PANICKED.set(false);
     STEPS.with_borrow(|steps| steps.begin(seed));
+
     let ended = panic::catch_unwind(AssertUnwindSafe(|| {
         let mut runtime = SimRuntime::with_seed(seed);
         runtime.block_on(run_limited(scenario(SimRng::new(seed))));

@@ -63,6 +63,7 @@ impl Trace {
             false => String::new(),
         };
         line.clear();
+
         let (shown, rest) = what.split_at(what.floor_char_boundary(LINE_BYTES_MAX));
         let (secs, micros) = (at.as_secs(), at.subsec_micros());
         let nanos = at.subsec_nanos() % 1000;
@@ -71,6 +72,7 @@ impl Trace {
             let (bytes, digest) = (rest.len(), digest(rest.as_bytes()));
             write!(line, " … {bytes} bytes more, {digest:08x}").expect("a string takes all");
         }
+
         line.hash(&mut self.hasher);
         self.count += 1;
         if self.retention == Retention::Print {

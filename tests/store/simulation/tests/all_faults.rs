@@ -84,11 +84,13 @@ impl Run {
             cluster.must_start(id).await;
             sim::spawn(run_witness(cluster.clone(), id, seen.clone()));
         }
+
         let operator = Operator {
             cluster: cluster.clone(),
             rng: rng.fork(),
             seen: seen.clone(),
         };
+
         Self {
             faults: Faults::new(operator.clone(), rng),
             rng: rng.fork(),
@@ -162,6 +164,7 @@ impl Run {
         let end = sim::now() + RECOVERY;
         let left = || end.saturating_sub(sim::now());
         self.wait_for_write(end).await;
+
         while !self.operator.is_tidy() {
             assert!(
                 sim::now() < end,
@@ -171,6 +174,7 @@ impl Run {
             self.faults.heal().await;
             sim::sleep(Duration::from_millis(100)).await;
         }
+
         let cluster = &self.cluster;
         let applied = || {
             let running = cluster.running();
@@ -184,8 +188,10 @@ impl Run {
             cluster.ids().iter().all(runs_or_was_removed)
                 && applied.windows(2).all(|two| two[0] == two[1])
         };
+
         let what = "all members have applied the same";
         cluster.wait_until(what, left(), applied).await;
+
         let leases = Duration::from_secs(cluster.settings().workload.ttl_max) + RECOVERY;
         let over = || {
             let running = cluster.running();
@@ -195,9 +201,11 @@ impl Run {
         if !over() {
             count_event(Event::LeaseExpired);
         }
+
         let expiry = "leases that are not renewed have ended";
         cluster.wait_until(expiry, leases, over).await;
         cluster.wait_until(what, RECOVERY, applied).await;
+
         let witnessed = || {
             let mut running = cluster.running().into_iter();
             running.all(|process| self.seen.revision(process.id) >= process.state().1)
@@ -249,6 +257,7 @@ fn meta(settings: &Settings) -> Meta {
         id,
         endpoint: name(id),
     };
+
     let mut run_settings = BTreeMap::new();
     run_settings.insert(
         "lease_late_ms".to_owned(),
@@ -259,6 +268,7 @@ fn meta(settings: &Settings) -> Meta {
         (WATCH_LATE.as_millis() as u64).into(),
     );
     run_settings.insert("settings".to_owned(), format!("{settings:?}").into());
+
     Meta {
         run: "simulation".to_owned(),
         members: (1..=settings.members as u64).map(member).collect(),
@@ -276,13 +286,16 @@ async fn run(rng: SimRng, settings: Settings, has_users: bool) {
         3 => Event::ThreeMembers,
         _ => Event::FiveMembers,
     });
+
     let run = Run::start(&rng, settings).await;
     run.spawn_clients(&rng);
     if has_users {
         run.spawn_users(&rng);
     }
+
     let over = Arc::default();
     run.spawn_checks(Arc::clone(&over));
+
     let (done, operator) = (run.done(), run.operator.clone());
     let operated = Arc::new(AtomicBool::new(false));
     let (ended, until) = (operated.clone(), done.clone());
@@ -292,6 +305,7 @@ async fn run(rng: SimRng, settings: Settings, has_users: bool) {
     });
     run.faults.run(done).await;
     run.faults.heal().await;
+
     let idle = || operated.load(Ordering::Relaxed);
     let what = "the operator is done";
     run.cluster.wait_until(what, RECOVERY, idle).await;
@@ -301,6 +315,7 @@ async fn run(rng: SimRng, settings: Settings, has_users: bool) {
     record_final_states(&run.cluster).await;
     run.cluster.assert_no_unexpected_exit();
     sim::trace(|| run.summary());
+
     let history = run.cluster.recorder().history(now_ns());
     run.cluster.switch_off();
     validate_history(&history);

@@ -35,10 +35,12 @@ pub(super) fn a_power_loss_keeps_synced_data_and_a_prefix_of_the_rest() {
         disk.create_dir_all(dir()).unwrap();
         write(&*disk, "file", b"durable,", true);
         disk.sync_dir(dir()).unwrap();
+
         for _ in 0..3 {
             write(&*disk, "file", b"perhaps,", false);
         }
         machine.crash(Crash::Power);
+
         let after = contents(&*machine.boot().disk, "file").unwrap();
         let all = b"durable,perhaps,perhaps,perhaps,";
         assert!(
@@ -72,6 +74,7 @@ pub(super) fn a_rename_is_all_or_nothing_until_its_directory_is_synced() {
         disk.rename(&dir().join("old"), &dir().join("name"))
             .unwrap();
         machine.crash(Crash::Power);
+
         let disk = machine.boot().disk;
         let after = contents(&*disk, "name").unwrap();
         assert_eq!(disk.exists(&dir().join("old")), after == b"old contents");
@@ -92,11 +95,13 @@ pub(super) fn a_crash_loses_data_of_a_failed_sync() {
         write(&*disk, "file", b"one,", true);
         disk.sync_dir(dir()).unwrap();
         machine.disk().fail_sync_after(0);
+
         let file = disk.open(&dir().join("file"), OpenMode::Write).unwrap();
         file.write_all_at(b"two,", 4).unwrap();
         file.sync().unwrap_err();
         file.sync().unwrap();
         assert_eq!(contents(&*disk, "file").as_deref(), Some(&b"one,two,"[..]));
+
         machine.crash(Crash::Power);
         let after = contents(&*machine.boot().disk, "file");
         assert_eq!(after.as_deref(), Some(&b"one,"[..]));
@@ -124,16 +129,20 @@ pub(super) fn handles_of_an_ended_process_fail_and_its_locks_are_free() {
         let machine = Machine::new("m1", &rng);
         let disk = machine.boot().disk;
         disk.create_dir_all(dir()).unwrap();
+
         let open = |disk: &dyn Disk| disk.open(&dir().join("lock"), OpenMode::Create).unwrap();
         let file = open(&*disk);
         assert!(file.try_lock().unwrap());
         assert!(!open(&*disk).try_lock().unwrap());
+
         machine.crash(Crash::Kill);
         file.write_all_at(b"late", 0).unwrap_err();
         assert!(disk.list(dir()).is_err());
+
         let disk = machine.boot().disk;
         let again = open(&*disk);
         assert!(again.try_lock().unwrap());
+
         drop(file);
         assert!(!open(&*disk).try_lock().unwrap());
         drop(again);
@@ -162,10 +171,12 @@ pub(super) fn a_flipped_bit_is_durable() {
         let disk = machine.boot().disk;
         disk.create_dir_all(dir()).unwrap();
         assert_eq!(machine.disk().corrupt(dir()), None, "there is no data yet");
+
         write(&*disk, "file", b"durable", true);
         disk.sync_dir(dir()).unwrap();
         assert_eq!(machine.disk().corrupt(dir()), Some(dir().join("file")));
         machine.crash(Crash::Power);
+
         let after = contents(&*machine.boot().disk, "file").unwrap();
         let flipped = after
             .iter()

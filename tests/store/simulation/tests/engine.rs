@@ -62,6 +62,7 @@ pub(super) fn acknowledged_batches_survive_a_failed_sync() {
             let engine = open(&machine).unwrap();
             check_contents(&*engine, &mut kept, None);
             machine.disk().fail_sync_after(rng.below(BATCHES_MAX));
+
             let mut unconfirmed = None;
             for number in 0..BATCHES_MAX {
                 let key = Bytes::from(format!("key {}", rng.below(40)));
@@ -74,6 +75,7 @@ pub(super) fn acknowledged_batches_survive_a_failed_sync() {
                 }
                 kept.insert(key, value);
             }
+
             // The process restarts on the same page cache and continues. Then the power fails.
             machine.crash(Crash::Kill);
             let engine = open(&machine).unwrap();

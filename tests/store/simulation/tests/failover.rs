@@ -137,6 +137,7 @@ pub(super) fn a_follower_keeps_its_leader_over_a_pause() {
         sim::sleep(ELECTION).await;
         net.heal();
         sim::sleep(3 * ELECTION).await;
+
         let has_changed = leadership.changed().now_or_never().is_some();
         assert!(!has_changed, "the follower has forgotten its leader");
         scene.end();
@@ -156,6 +157,7 @@ pub(super) fn a_write_that_a_snapshot_contains_is_not_resent() {
         cluster.net().set(scene.leader.id, proposer.id, |link| {
             link.cut = true;
         });
+
         let known = proposer.node.status().last_index;
         let purge_and_kill = async {
             while successor.node.status().purged <= known + 5 {
@@ -174,31 +176,37 @@ pub(super) fn a_write_that_a_snapshot_contains_is_not_resent() {
 /// L1: the others replace a leader that refuses them at once, while it still acknowledges renewals.
 pub(super) fn renewals_of_a_rejected_leader_hold() {
     const TTL_SECS: u64 = 3;
+
     with_seeds(sim::cluster_seeds(SEEDS), async |rng| {
         let settings = Settings {
             election: ELECTION * *rng.pick(&[1, 2]),
             ..settings(3, &rng)
         };
         let scene = Scene::start(&rng, settings).await;
+
         // The expiry is checked at intervals, which must not always hide an early deadline.
         sim::sleep(rng.micros(1_000_000)).await;
         let lease = grant(&scene.leader, TTL_SECS as i64).await;
         assert!(renew(&scene.leader, lease).await);
+
         for id in &scene.followers {
             scene.cluster.net().reject(scene.leader.id, *id, true);
         }
+
         let (mut acknowledged, mut had_successor) = (sim::now(), false);
         while renew(&scene.leader, lease).await {
             (acknowledged, had_successor) = (sim::now(), scene.has_later_term());
             sim::sleep(Duration::from_millis(5)).await;
         }
         assert!(had_successor, "no renewal came after the election");
+
         let follower = scene.process(scene.followers[0]);
         let has_ended = || !follower.node.reader().has_lease(lease);
         let ended = scene
             .cluster
             .wait_until("the expiry", TIME_LIMIT, has_ended);
         ended.await;
+
         let lasted = sim::now() - acknowledged;
         let ttl = Duration::from_secs(TTL_SECS);
         assert!(lasted >= ttl, "the lease ended too early: {lasted:?}");

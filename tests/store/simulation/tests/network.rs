@@ -67,8 +67,10 @@ pub(super) fn a_crash_ends_the_calls_it_serves() {
             sim::sleep(Duration::from_millis(500)).await;
             crash.crash(2);
         });
+
         let answer = port.call(2, 1, Bytes::new(), TIMEOUT).await;
         assert!(matches!(answer, Err(NetError::Lost(_))), "{answer:?}");
+
         let answer = port.call(2, 0, Bytes::new(), TIMEOUT).await;
         assert!(
             matches!(answer, Err(NetError::Unreachable(_))),
@@ -82,6 +84,7 @@ pub(super) fn frames_stay_in_order_despite_losses_and_short_cuts() {
         let (net, port) = pair(&rng);
         let Duplex { tx, mut rx } = port.stream(2, 0).await.unwrap();
         net.set(1, 2, |link| link.lost_once_in = 5);
+
         let cut = net.clone();
         sim::spawn(async move {
             for number in 0..100_u8 {
@@ -93,6 +96,7 @@ pub(super) fn frames_stay_in_order_despite_losses_and_short_cuts() {
                 }
             }
         });
+
         for number in 0..100_u8 {
             assert_eq!(rx.recv().await, Some(Ok(Bytes::from(vec![number]))));
         }
@@ -111,6 +115,7 @@ pub(super) fn a_stream_breaks_over_a_long_cut_and_a_crash() {
             Some(Err(NetError::Lost(_)))
         ));
         net.heal();
+
         let mut stream = port.stream(2, 0).await.unwrap();
         net.crash(2);
         assert!(matches!(

@@ -45,6 +45,7 @@ impl Scene {
         for id in cluster.ids() {
             cluster.must_start(id).await;
         }
+
         for process in cluster.running() {
             let serving = process.clone();
             process
@@ -52,6 +53,7 @@ impl Scene {
                 .await;
         }
         sim::sleep(ELECTION).await;
+
         let leader = cluster.leader().expect("a leader");
         let mut followers = cluster.ids();
         followers.retain(|id| *id != leader.id);
@@ -89,6 +91,7 @@ impl Scene {
                 clients.push(run_client(self.process(*id), kind, key, rng.fork(), end));
             }
         }
+
         let inject = async {
             sim::sleep(HEARTBEAT + rng.micros(200_000)).await;
             fault().await;
@@ -135,6 +138,7 @@ async fn run_client(
         });
         let result = result.await.expect("the member runs");
         assert!(result.is_ok(), "a request has failed: {result:?}");
+
         writes += i64::from(matches!(kind, Load::Write));
         slowest = slowest.max(sim::now() - begin);
         sim::sleep(rng.micros(40_000)).await;

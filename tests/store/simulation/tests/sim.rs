@@ -31,6 +31,7 @@ pub(super) fn different_runs_of_a_seed_are_detected() {
         deterministic(rng).await;
         trace(|| format!("from outside: {}", counter.fetch_add(1, Ordering::Relaxed)));
     };
+
     let [one, again, other] = [7, 7, 8].map(|seed| run(&deterministic, seed, Retention::All));
     assert_eq!(one.trace.difference(&again.trace), None);
     assert_eq!(one.trace.hash(), again.trace.hash());
@@ -38,6 +39,7 @@ pub(super) fn different_runs_of_a_seed_are_detected() {
         one.trace.difference(&other.trace).is_some(),
         "another seed gave the same run"
     );
+
     let [one, again] = [7, 7].map(|seed| run(&nondeterministic, seed, Retention::All));
     let difference = one.trace.difference(&again.trace).unwrap();
     assert!(difference.contains("differ after 3 events"), "{difference}");
@@ -91,6 +93,7 @@ pub(super) fn seed_arguments_are_separated_from_the_others() {
         (options, others.join(" ")),
         (expected, "wal --exact".to_owned())
     );
+
     let (options, _) = parse("--seed 9").unwrap();
     assert_eq!((options.from, options.seeds), (9, Some(1)));
     assert!(parse("--seed x").is_err());

@@ -122,6 +122,7 @@ async fn reader(cluster: Cluster, shared: Arc<SharedState>, rng: SimRng, id: u64
         let Some(process) = cluster.process(id) else {
             continue;
         };
+
         let floor = shared.floor.load(Ordering::Relaxed);
         let Some(revision) = read(&process).await else {
             continue;
@@ -155,6 +156,7 @@ impl LeaderFaults {
         };
         let ids = self.cluster.ids().into_iter();
         let others: Vec<_> = ids.filter(|id| *id != leader.id).collect();
+
         let fault = self.rng.below(10);
         sim::trace(|| format!("fault {fault} on member {:x}", leader.id));
         match fault {
@@ -177,6 +179,7 @@ impl LeaderFaults {
             7 | 8 => self.kill_with_slow_disks(&leader, &others).await,
             _ => self.pause_during_transfer(&leader, &others).await,
         }
+
         self.cluster.net().heal();
         sim::sleep(Duration::from_millis(self.rng.below(700))).await;
     }
@@ -237,11 +240,13 @@ impl LeaderFaults {
                     .set(from, to, |link| link.micros_max = micros_max);
             }
         }
+
         let disk = self.cluster.disk(leader.id);
         disk.set_latency(Latency {
             sync_micros_max: 200_000,
             ..Latency::default()
         });
+
         let id = *self.rng.pick(others);
         self.cluster.crash(id, Crash::Power);
         self.cluster.must_start(id).await;
@@ -260,6 +265,7 @@ impl LeaderFaults {
                 });
             }
         };
+
         set_syncs(300_000);
         sim::sleep(self.rng.micros(500_000)).await;
         self.cluster.crash(leader.id, Crash::Kill);
@@ -293,15 +299,18 @@ async fn run(rng: SimRng) {
     for id in cluster.ids() {
         cluster.must_start(id).await;
     }
+
     let shared = Arc::new(SharedState::default());
     for id in cluster.ids() {
         for _ in 0..READERS {
             sim::spawn(reader(cluster.clone(), shared.clone(), rng.fork(), id));
         }
     }
+
     for _ in 0..WRITERS {
         sim::spawn(writer(cluster.clone(), shared.clone(), rng.fork()));
     }
+
     let faults = LeaderFaults {
         cluster: cluster.clone(),
         rng: rng.fork(),
@@ -310,9 +319,11 @@ async fn run(rng: SimRng) {
         faults.inject_one().await;
         cluster.assert_no_unexpected_exit();
     }
+
     shared.over.store(true, Ordering::Relaxed);
     sim::sleep(TIMEOUT).await;
     cluster.switch_off();
+
     let (reads, writes) = (&shared.reads, &shared.writes);
     assert!(reads.load(Ordering::Relaxed) > 0, "no read succeeded");
     assert!(writes.load(Ordering::Relaxed) > 0, "no write succeeded");

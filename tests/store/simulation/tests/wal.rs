@@ -113,6 +113,7 @@ impl RecordLog {
                 4..8 => Record::Commit(data),
                 _ => Record::Entry { index: next, data },
             };
+
             self.state.apply(&record);
             records.push(record);
         }
@@ -141,6 +142,7 @@ impl RecordLog {
         for record in &self.records[..durable] {
             state.apply(record);
         }
+
         let mut length = durable;
         while state != found {
             let record = self.records.get(length);
@@ -150,6 +152,7 @@ impl RecordLog {
             state.apply(record);
             length += 1;
         }
+
         self.records.truncate(length);
         self.state = state;
         self.durable.store(length, Ordering::SeqCst);
@@ -165,6 +168,7 @@ async fn append_until(log: &mut RecordLog, wal: &Wal, rng: &SimRng, end: Duratio
         if rng.once_in(3) {
             sim::sleep(rng.micros(2000)).await;
         }
+
         if rng.once_in(30) && wal.sync().await.is_ok() {
             let durable = log.durable.load(Ordering::SeqCst);
             assert_eq!(
@@ -222,11 +226,13 @@ pub(super) fn durable_records_survive_a_failed_sync() {
             let wal = open(&machine.boot()).unwrap();
             log.recover(&wal);
             machine.disk().fail_sync_after(rng.below(10));
+
             let end = sim::now() + Duration::from_millis(200);
             if !append_until(&mut log, &wal, &rng, end).await {
                 wal.failed().await;
                 failed.fetch_add(1, Ordering::SeqCst);
             }
+
             // The process restarts on the same page cache. Then the power fails.
             machine.crash(Crash::Kill);
             let wal = open(&machine.boot()).unwrap();
@@ -272,6 +278,7 @@ pub(super) fn a_flipped_bit_is_detected_or_harmless() {
         let wal = open(&machine.boot()).unwrap();
         append_until(&mut log, &wal, &rng, Duration::from_millis(20)).await;
         wal.close().await;
+
         let files = machine.disk().files();
         let (path, bytes) = loop {
             let (path, bytes) = rng.pick(&files);
@@ -282,6 +289,7 @@ pub(super) fn a_flipped_bit_is_detected_or_harmless() {
         let byte = rng.below(*bytes as u64) as usize;
         machine.disk().flip_bit(path, byte, rng.below(8) as u8);
         machine.crash(Crash::Power);
+
         match open(&machine.boot()) {
             Ok(wal) => assert_eq!(State::read(&wal), log.state),
             Err(Error::Damaged { .. }) => {

@@ -67,6 +67,7 @@ impl Candidate {
         let session = Session::open(self.kv.clone(), SessionOptions { ttl_secs, lease: 0 });
         let session = Arc::new(session.await?);
         *self.session.lock() = Some(session.clone());
+
         let election = Election::new(session.clone(), &self.name);
         let mut campaign = pin!(election.campaign(id.to_owned()));
         // After an outage, this instance's own earlier key is ahead of it for up to one TTL.

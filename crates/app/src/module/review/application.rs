@@ -50,6 +50,7 @@ pub(super) async fn warnings(lookup: &Lookup<'_>) -> Vec<String> {
         let advice = "clients of Nacos do not get this document: publish it in the application default_group, and delete it here";
         return vec![advice.to_owned()];
     }
+
     let mut warnings = Vec::new();
     let has_any = |table: &Value, keys: &[&str]| keys.iter().any(|key| !table[key].is_null());
     let is_read = |table: &str| application == table || application == SHARED;
@@ -61,6 +62,7 @@ pub(super) async fn warnings(lookup: &Lookup<'_>) -> Vec<String> {
     } else if has_any(&draft.tree[AUTH.0], &AUTH.1) {
         warnings.extend(gateways_without_auth_documents(lookup).await);
     }
+
     for module in modules
         .iter()
         .copied()
@@ -69,6 +71,7 @@ pub(super) async fn warnings(lookup: &Lookup<'_>) -> Vec<String> {
         let (name, own) = (module.name(), module.registered_name());
         let mut settings = Vec::from_iter(keys(module).iter().map(|key| key.name));
         settings.extend(module.tables());
+
         let is_its_profile = application.split_once('@').is_some_and(|it| it.0 == name);
         let has_settings = has_any(&draft.tree[name], &settings);
         if !has_documents(module) {
@@ -85,6 +88,7 @@ pub(super) async fn warnings(lookup: &Lookup<'_>) -> Vec<String> {
             warnings.extend(unread_keys(name, &draft.tree));
         }
     }
+
     if warnings.is_empty() && draft.effects.is_empty() {
         warnings.extend(similar_application(lookup, application).await);
     }

@@ -86,6 +86,7 @@ impl Lookup<'_> {
         let asked = Vec::from_iter(asked.map(|it| timeout(TIMEOUT, it.known_names(self))));
         let (registered, answers) = join(self.registered(), join_all(asked)).await;
         let (mut all, has_registry) = (KnownNames::default(), registered.is_some());
+
         let unused = match self.app {
             Some(app) => Offer::unused(&*app.kv(), self.namespace(), self.modules).await,
             None => Vec::new(),
@@ -97,6 +98,7 @@ impl Lookup<'_> {
             .map(|it| it.registered_name().to_owned());
         all.services
             .extend(built_in.chain(registered.into_iter().flatten()));
+
         for known in answers.into_iter().flatten() {
             all.services.extend(known.services);
             all.routes.extend(known.routes);

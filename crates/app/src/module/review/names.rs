@@ -104,15 +104,18 @@ pub(super) async fn refusal(
         if removed.is_empty() || added.is_empty() {
             continue;
         }
+
         if known.is_none() {
             known = Some(lookup.known(table).await);
         }
+
         let (known, has_registry) = known.as_ref()?;
         if !has_registry && !names.is_critical {
             return None;
         }
         removed.retain(|name| known.services.contains(*name) || !has_registry);
         added.retain(|(_, name)| !known.services.contains(**name));
+
         let any = removed.first().copied().filter(|_| names.is_critical);
         for (path, name) in added {
             if let Some(lost) = nearest(name, removed.iter().copied()).or(any) {
@@ -133,6 +136,7 @@ async fn replaced_path(
     let table = &*effect.application;
     let [before, after] =
         [&effect.before, &effect.after].map(|tree| find(tree, table, names.routes));
+
     let has = |all: &BTreeMap<_, &str>, route: &str| all.values().any(|it| *it == route);
     let removed = Vec::from_iter(before.values().filter(|it| !has(&after, it)));
     let added = after.iter().filter(|(_, it)| !has(&before, it));
@@ -143,6 +147,7 @@ async fn replaced_path(
     if suspects.is_empty() {
         return None;
     }
+
     let (known, _) = lookup.known(table).await;
     let is_known = |route: &str| known.routes.iter().any(|it| overlap(route, it, str::eq));
     let mut suspects = suspects.into_iter();
@@ -157,10 +162,12 @@ pub(super) async fn warnings(lookup: &Lookup<'_>, effect: &Effect, names: Names)
     let (tree, table) = (&lookup.draft.tree, &*effect.application);
     let mut named = services(tree, table, names.services);
     named.append(&mut services(tree, "upstreams", &["KEY"]));
+
     let routes = find(tree, table, names.routes);
     if named.is_empty() && routes.is_empty() {
         return Vec::new();
     }
+
     let (known, has_registry) = lookup.known(table).await;
     named.retain(|_, name| !known.services.contains(*name));
     let services = named.into_iter().filter_map(|(path, name)| {
@@ -207,6 +214,7 @@ fn overlap(first: &str, second: &str, is_same: fn(&str, &str) -> bool) -> bool {
     let Some((first, second)) = pattern(first).zip(pattern(second)) else {
         return false;
     };
+
     let (first, second) = (first.segments(), second.segments());
     for index in 0.. {
         match (first.get(index), second.get(index)) {

@@ -14,6 +14,7 @@ pub(super) fn refusal(effect: &Effect, is_critical: bool) -> Option<(String, Str
     let is_loss = |it: &&Override| {
         it.drops_entry() && (is_critical || application(&it.weaker) == application(&it.stronger))
     };
+
     let before = BTreeSet::from_iter(&effect.overrides_before);
     let mut losses = effect.overrides.iter().filter(is_loss);
     let Override {
@@ -22,6 +23,7 @@ pub(super) fn refusal(effect: &Effect, is_critical: bool) -> Option<(String, Str
         stronger,
         ..
     } = losses.find(|it| !before.contains(it))?;
+
     let message = format!(
         "{stronger} would replace the entries of {weaker}: keep them all in one document, \
          or remove them from {weaker} first"

@@ -68,6 +68,7 @@ fn unusable(draft: &Draft<'_>, effect: &Effect) -> Option<String> {
         .as_object()
         .filter(|keys| !keys.contains_key(table));
     let other_key = keys.and_then(|keys| keys.keys().find(is_new));
+
     let (before, after) = (&effect.before[table], &effect.after[table]);
     // Single settings only return to their defaults.
     let mut values = before.as_object().into_iter().flatten();

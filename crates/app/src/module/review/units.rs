@@ -32,6 +32,7 @@ fn check(path: &str, value: &Value, warnings: &mut Vec<String>) {
         Value::String(text) => text.trim().to_owned(),
         other => other.to_string(),
     };
+
     let key = path.rsplit('.').next().unwrap_or(path);
     warnings.extend(doubt(key, &text).map(|doubt| format!("{path}: {doubt}")));
 }

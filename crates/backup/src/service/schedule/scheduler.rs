@@ -82,6 +82,7 @@ impl Scheduler {
             interval_ms: policy.map(|policy| millis(policy.interval)),
             ..Instance::default()
         };
+
         Self {
             records: Records::new(&saver.app),
             saver,

@@ -28,6 +28,7 @@ pub(super) fn derive(settings: &mut SettingValues) -> Result<()> {
         given.map(|given| catena_text::trim(&given.text).to_owned())
     };
     let name = text(settings, "name").unwrap_or_else(|| "default".to_owned());
+
     let cluster =
         syntax::parse_initial_cluster(&text(settings, "initial-cluster").unwrap_or_default());
     let own = cluster.iter().filter(|(member, _)| *member == name);
@@ -36,6 +37,7 @@ pub(super) fn derive(settings: &mut SettingValues) -> Result<()> {
     let Some(Url::Http { host, .. }) = peers.first().map(|url| &url.socket) else {
         return Ok(());
     };
+
     if text(settings, "initial-advertise-peer-urls").is_none() {
         settings.set_member(
             "initial-advertise-peer-urls",
@@ -49,6 +51,7 @@ pub(super) fn derive(settings: &mut SettingValues) -> Result<()> {
             settings.set_member("listen-peer-urls", &urls, ORIGIN)?;
         }
     }
+
     let is = |host: &str, test: fn(&IpAddr) -> bool| host.parse().is_ok_and(|ip| test(&ip));
     let clients =
         text(settings, "listen-client-urls").and_then(|urls| syntax::parse_urls(&urls).ok());
@@ -61,10 +64,12 @@ pub(super) fn derive(settings: &mut SettingValues) -> Result<()> {
         let urls = with_host(urls, |host| is(host, IpAddr::is_unspecified), host);
         settings.set_member("advertise-client-urls", &urls, ORIGIN)?;
     }
+
     if is_loopback(host) {
         return Ok(());
     }
     settings.host = Some(host.clone());
+
     let values = &mut settings.values;
     if values.text("insecure") == "true" || !values.text("auth").is_empty() {
         let any = if is(host, IpAddr::is_ipv6) {
@@ -72,6 +77,7 @@ pub(super) fn derive(settings: &mut SettingValues) -> Result<()> {
         } else {
             "0.0.0.0"
         };
+
         for module in modules::all()
             .iter()
             .filter(|module| !module.is_entry_point())

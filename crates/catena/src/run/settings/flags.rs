@@ -121,6 +121,7 @@ impl clap::Args for Flags {
                 false => argument,
             }
         });
+
         let settings = all_settings();
         command
             .args(settings.iter().map(Setting::argument))

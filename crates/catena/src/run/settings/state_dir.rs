@@ -16,6 +16,7 @@ pub(super) fn apply(settings: &mut SettingValues) -> Result<()> {
         return Ok(());
     };
     ensure!(!given.text.is_empty(), given.invalid("it is empty"));
+
     let dir = Path::new(&given.text);
     let all: Vec<Setting> = settings.values.iter().cloned().collect();
     for setting in all.iter().filter(|it| it.name != STATE_DIR.name) {
@@ -23,6 +24,7 @@ pub(super) fn apply(settings: &mut SettingValues) -> Result<()> {
             (settings.values).set(&setting.name, &text, setting.source, &setting.origin);
         }
     }
+
     if settings.is_embedded() {
         for (flag, default) in [
             ("data-dir", Some(MEMBER_DATA)),

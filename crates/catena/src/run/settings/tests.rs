@@ -77,6 +77,7 @@ fn sources_have_the_documented_precedence() {
             .map(|module| module.name())
             .eq(["user", "gateway"])
     );
+
     assert_eq!(row(&values, "namespace"), "flag --namespace");
     assert_eq!(
         row(&values, "user.listen"),
@@ -177,6 +178,7 @@ fn errors_say_what_to_do() {
         ("user", "registry = 'zookeeper'", "catena.TOML: registry: expected embedded or etcd"),
         ("user", "\n[gateway]\nrequest-timeout = 5", "gateway.request-timeout: expected a duration above 0, with its unit"),
     ];
+
     for (line, file, words) in cases {
         let error = read(line, file, &[]).and_then(|values| values.settings());
         let error = format!("{:#}", error.err().unwrap());
@@ -208,6 +210,7 @@ fn other_spellings_are_the_same_value() {
         // Other machines can have the same file, so only a gateway opens its certificate.
         ("", "[gateway]\ntls-cert = '/no.pem'", ("", ""), "gateway.tls-cert", "/no.pem"),
     ];
+
     for (line, file, variable, name, value) in cases {
         let values = read(&format!("user {line}"), file, &[variable]).unwrap();
         assert!(
@@ -234,6 +237,7 @@ fn store_auth_is_enabled_only_if_root_can_use_a_certificate() {
         let error = settings(flags).err().unwrap().to_string();
         assert!(error.contains(&format!("needs {missing}")), "{error}");
     }
+
     let complete = settings(&format!("{tls} --client-cert-auth")).unwrap();
     assert!(complete.enables_store_auth);
 }
@@ -258,6 +262,7 @@ fn every_list_takes_repeated_flags_and_a_single_value() {
     let all = all_settings();
     let lists = Vec::from_iter(all.iter().filter(|it| it.key.help.contains("by commas")));
     assert!(!lists.is_empty());
+
     for setting in lists {
         let (name, flag) = (&setting.name, setting.flag());
         let text =
@@ -269,6 +274,7 @@ fn every_list_takes_repeated_flags_and_a_single_value() {
         );
         assert_eq!(text("", &format!("{name} = 'a'")), "a", "{name}");
     }
+
     let both = read("user --services chat", "", &[]).unwrap();
     assert_eq!(both.values.text("services"), "user,chat");
 }
@@ -309,6 +315,7 @@ fn every_number_in_the_file_needs_no_quotes() {
     for (name, _) in numbers {
         assert_eq!(values.given(name).unwrap().text, all.text(name), "{name}");
     }
+
     assert_eq!(values.text("service-version"), "1.10");
     assert_eq!(
         values.text("labels"),

@@ -86,6 +86,7 @@ impl SettingValues {
             [path] => this.read_file(path)?,
             _ => bail!("expected at most one settings file, found {}", files.len()),
         }
+
         this.values.read_variables(variables, |name| {
             [
                 SUPERVISED_ENV,
@@ -95,6 +96,7 @@ impl SettingValues {
             ]
             .contains(&name)
         });
+
         for (name, text) in variables {
             // An embedded member refuses the configuration file instead of ignoring it.
             if let Some(flag) = config::flag_for_variable(name)
@@ -105,12 +107,14 @@ impl SettingValues {
                 this.set_member(flag.name, text, name)?;
             }
         }
+
         this.values.read_flags(&options.flags.0);
         for flag in flags::member_flags() {
             if let Ok(Some(text)) = options.flags.0.try_get_one::<String>(flag.name) {
                 this.set_member(flag.name, text, &format!("--{}", flag.name))?;
             }
         }
+
         if !names.is_empty() {
             let flag = this
                 .values
@@ -121,6 +125,7 @@ impl SettingValues {
             this.values
                 .set(SERVICES.name, &names, Source::Flag, "arguments");
         }
+
         this.derive_layouts();
         state_dir::apply(&mut this)?;
         if this.is_embedded() {
@@ -188,13 +193,16 @@ impl SettingValues {
         if let StoreSettings::Remote(store) = &store {
             app = app.endpoints(&store.endpoints);
         }
+
         module::Offer::of(&self.values)
             .check(modules::all())
             .map_err(anyhow::Error::msg)?;
+
         let services = self.services()?;
         for service in &services {
             module::check(*service, &self.values, &app).map_err(anyhow::Error::msg)?;
         }
+
         Ok(RunSettings {
             services,
             enables_store_auth: self.enables_store_auth(&store)?,
@@ -213,10 +221,12 @@ impl SettingValues {
         let StoreSettings::Embedded(member) = store else {
             bail!("--enable-store-auth needs --registry embedded");
         };
+
         let text = |flag| {
             let given = self.member_value(flag);
             given.map_or("", |given| catena_text::trim(&given.text))
         };
+
         let mut urls = member.server.advertise_client.iter();
         ensure!(
             urls.any(|url| url.starts_with("https://")),
@@ -230,6 +240,7 @@ impl SettingValues {
             catena_text::boolean(text("client-cert-auth")).is_ok_and(|is_set| is_set),
             "--enable-store-auth needs --client-cert-auth"
         );
+
         let [cacert, cert] = ["trusted-ca-file", "cert-file"].map(text);
         ensure!(
             !cacert.is_empty() && !cert.is_empty(),
@@ -282,6 +293,7 @@ impl SettingValues {
                 given.origin
             );
         }
+
         for name in ["log-level", "log-format"] {
             assignments.push(assignment(
                 name,
@@ -289,16 +301,19 @@ impl SettingValues {
                 &format!("--{name}"),
             )?);
         }
+
         let settings =
             config::from_assignments(&assignments).map_err(|error| anyhow!("{error}"))?;
         let log = settings.log.clone();
         if self.is_embedded() {
             return Ok((StoreSettings::Embedded(Box::new(settings)), log));
         }
+
         if let Some(endpoints) = self.values.given("endpoints") {
             syntax::parse_endpoints(&endpoints.text)
                 .map_err(|why| anyhow!(endpoints.invalid(&why)))?;
         }
+
         let [cacert, cert, key] =
             ["cacert", "cert", "key"].map(|name| self.values.text(name).to_owned());
         let store = RemoteStore::new(
@@ -323,6 +338,7 @@ impl SettingValues {
                 setting.origin.clone(),
             ]
         });
+
         let member = flags::member_flags().filter(|flag| self.is_embedded() && flag.is_current());
         let member = member.map(|flag| {
             let given = self.member_value(flag.name);

@@ -71,6 +71,7 @@ pub(super) async fn update(
 ) -> Result<Outcome, Failure> {
     let (silences, mut incidents) = (alerts.silences(), alerts.record.get().incidents);
     silences.mark(&mut incidents);
+
     let copied = copy_silences(receiver, &silences, sent).await;
     let (mut bodies, mut names, now) = (Vec::new(), Vec::new(), now_ms());
     for incident in &incidents {
@@ -93,6 +94,7 @@ pub(super) async fn update(
             }
         }
     }
+
     let is_due = names != sent.alerts || !(0..REPEAT_MS).contains(&(now - sent.at_ms));
     if is_due && !bodies.is_empty() {
         receiver.post("/api/v2/alerts", &bodies.into()).await?;
@@ -113,16 +115,19 @@ async fn copy_silences(
     if silences.all.is_empty() && silences.removed.is_empty() {
         return Ok(Outcome::NothingDue);
     }
+
     let path = "/api/v2/silences?filter=source%3Dcatena";
     let listed = accepted(receiver.send(Method::GET, path, String::new()).await?)?;
     let listed: Vec<Value> = serde_json::from_slice(&listed)
         .map_err(|error| Failure(format!("cannot read the list of silences: {error}")))?;
+
     let mut result = Ok(());
     for &identity in &silences.removed {
         let mut copies = copies_of(identity, &listed);
         if copies.is_empty() {
             copies.extend(sent.copies.get(&identity).cloned());
         }
+
         for copy in copies {
             let path = format!("/api/v2/silence/{copy}");
             let response = receiver.send(Method::DELETE, &path, String::new()).await?;
@@ -137,6 +142,7 @@ async fn copy_silences(
             result = result.and(accepted(response).map(drop));
         }
     }
+
     for silence in &silences.all {
         if copies_of(silence.identity(), &listed).is_empty() {
             let answer = receiver
@@ -179,6 +185,7 @@ fn postable(incident: &Incident, alert: &Alert, now_ms: i64) -> Value {
     if !alert.route.is_empty() {
         labels["route"] = alert.route.clone().into();
     }
+
     let description = [
         advice_lines(std::slice::from_ref(alert)),
         cause_lines(&incident.causes),
@@ -205,6 +212,7 @@ fn postable_silence(silence: &Silence) -> Value {
     let matchers = labels.into_iter().filter_map(|(name, value)| {
         Some(json!({ "name": name, "value": value?, "isRegex": false }))
     });
+
     let severities = silence
         .severity
         .filter(|it| *it < Severity::Critical)
@@ -213,6 +221,7 @@ fn postable_silence(silence: &Silence) -> Value {
             let pattern = Vec::from_iter(covered.map(Severity::name)).join("|");
             json!({ "name": "severity", "value": pattern, "isRegex": true })
         });
+
     json!({
         "matchers": Vec::from_iter(matchers.chain(severities)),
         "startsAt": exact_time(silence.created_ms),

@@ -87,6 +87,7 @@ impl Receiver {
             error: None,
             failing_since_ms: None,
         };
+
         let url = url.to_owned();
         Ok(Self {
             protocol,
@@ -123,11 +124,13 @@ impl Receiver {
                 opened_ms,
             )
         };
+
         let incident = Incident {
             opened_ms,
             alerts: vec![alert],
             ..Incident::default()
         };
+
         let send = async {
             match self.protocol {
                 Protocol::Webhook => webhook::test(self, &incident).await,
@@ -148,6 +151,7 @@ impl Receiver {
                 }
                 _ => sleep(alerts.interval() * pause).await,
             }
+
             let result = match self.protocol {
                 // The collector that has taken over retries the delivery, and reports the result.
                 _ if !alerts.is_active() && pause > 1 => Ok(Outcome::Done),
@@ -157,10 +161,12 @@ impl Receiver {
                     Box::pin(alertmanager::update(self, alerts, &mut sent)).await
                 }
             };
+
             if matches!(result, Ok(Outcome::NothingDue)) {
                 pause = 1;
                 continue;
             }
+
             let result = result.map(|_| ());
             self.set_status(&result);
             if let (Err(Failure(cause)), 1) = (&result, pause) {

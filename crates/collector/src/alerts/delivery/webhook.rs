@@ -38,6 +38,7 @@ pub(super) async fn update(receiver: &Receiver, alerts: &Alerts) -> Result<Outco
         let Some(reason) = due(incident, &known, now, millis(receiver.repeat_interval)) else {
             continue;
         };
+
         // A notification that the receiver refuses must not hold up the others.
         match receiver
             .notify(&id(incident, &known), &body(incident, reason))
@@ -74,6 +75,7 @@ fn due(incident: &Incident, known: &Sent, now_ms: i64, repeat_ms: i64) -> Option
         let is_wanted = is_known || !news.is_empty();
         return (is_wanted && !known.is_resolved).then_some(Reason::Resolved);
     }
+
     news.retain(|it| !known.alerts.contains(&(it.key(), it.worsened_ms())));
     if incident.is_silenced() {
         None
@@ -142,6 +144,7 @@ fn body(incident: &Incident, reason: Reason) -> Value {
         Reason::Reminder => " (reminder)",
         Reason::Test => " (test)",
     };
+
     let line = |alert: &Alert| match alert.is_firing() {
         true => format!("{alert} [{}]", alert.severity().name()),
         false => format!("{alert} [resolved]"),
@@ -150,6 +153,7 @@ fn body(incident: &Incident, reason: Reason) -> Value {
     lines.extend(incident.alerts.iter().map(line));
     lines.extend(advice_lines(&incident.alerts));
     lines.extend(cause_lines(&incident.causes));
+
     json!({
         "status": status,
         "reason": reason,
@@ -177,6 +181,7 @@ mod tests {
             assert_eq!(due(incident, &known, now_ms, 100), None);
             Some(reason)
         };
+
         for (now_ms, kind) in (1..).zip(AlertKind::ALL) {
             incident
                 .alerts
@@ -188,16 +193,19 @@ mod tests {
             };
             assert_eq!(notify(&incident, now_ms), Some(expected));
         }
+
         incident.alerts[0].escalated_ms = Some(50);
         assert_eq!(notify(&incident, 50), Some(Reason::Escalated));
         assert_eq!(notify(&incident, 149), None);
         assert_eq!(notify(&incident, 150), Some(Reason::Reminder));
         assert_eq!(notify(&incident, 250), Some(Reason::Reminder));
+
         incident
             .alerts
             .iter_mut()
             .for_each(|it| it.is_silenced = true);
         assert_eq!(notify(&incident, 400), None);
+
         incident.resolved_ms = Some(500);
         assert_eq!(notify(&incident, 500), Some(Reason::Resolved));
         assert_eq!(notify(&incident, 900), None);

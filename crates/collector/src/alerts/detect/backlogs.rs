@@ -61,11 +61,13 @@ impl Backlogs {
                 self.published.entry(key.1.clone()).or_default();
             }
         }
+
         let fresh = |topic: &String| fresh.get(topic).copied().unwrap_or(0.0);
         self.published.retain(|topic, total| {
             total.add(clock, total.value() + fresh(topic));
             self.backlogs.keys().any(|key| key.1 == *topic)
         });
+
         for (key, backlog) in &mut self.backlogs {
             let unreported = [backlog.messages.value() + fresh(&key.1), 0.0];
             let [messages, mut wait] = reported.get(key).copied().unwrap_or(unreported);

@@ -79,6 +79,7 @@ impl Budgets {
             if self.scopes.len() >= SCOPES_MAX && !self.scopes.contains_key(&scope) {
                 continue;
             }
+
             let budget = self.scopes.entry(scope).or_insert_with(|| Budget {
                 objective,
                 ledgers: KINDS.map(|_| Ledger::new(bucket.start_ms)),
@@ -89,6 +90,7 @@ impl Budgets {
             let [errors, latency] = &mut budget.ledgers;
             errors.add(bucket.end_ms, figures.count as f64, figures.errors as f64);
             latency.add(bucket.end_ms, figures.latency_count().max(slow), slow);
+
             let slice = bucket.start_ms / (SLICE * clock.bucket_ms);
             match budget.slices.back_mut() {
                 Some((last, sum)) if *last == slice => sum.add(&figures),
@@ -119,11 +121,13 @@ impl Budgets {
                 true => Weighting::Events,
                 false => Weighting::EventsOrTime,
             };
+
             for (kind, ledger) in KINDS.into_iter().zip(&budget.ledgers) {
                 let target = budget.objective.target(kind);
                 let Some(signal) = ledger.signal(clock, target, weighting) else {
                     continue;
                 };
+
                 let mut found = finding(kind, signal, ledger.series(clock));
                 found.onset_ms = ledger.onset_ms(clock, target);
                 if !scope.instance.is_empty() {
@@ -134,6 +138,7 @@ impl Budgets {
                 }
                 findings.push(found);
             }
+
             if let Some((signal, series)) = budget.latency_forecast(clock) {
                 findings.push(finding(AlertKind::LatencyForecast, signal, series));
             }
@@ -164,6 +169,7 @@ impl Budgets {
             let known = all.entry((&scope.service, &scope.route)).or_default();
             known.get_or_insert(&budget.ledgers);
         }
+
         let mut statuses = Vec::new();
         for ((service, route), ledgers) in all {
             let objective = self.objectives.of(service, route).1;
@@ -207,6 +213,7 @@ fn sums<'a>(objectives: &'a Objectives, bucket: &'a Bucket) -> HashMap<Scope<&'a
             Kind::Call => (&key.peer, &key.detail, ("", objectives.of_calls(&key.peer))),
             Kind::Database | Kind::Cache | Kind::Publish => continue,
         };
+
         let instances = [Some(""), Some(&**instance).filter(|it| !it.is_empty())];
         for instance in instances.into_iter().flatten() {
             let scope = Scope {
@@ -215,6 +222,7 @@ fn sums<'a>(objectives: &'a Objectives, bucket: &'a Bucket) -> HashMap<Scope<&'a
                 instance,
                 is_from_callers: key.kind == Kind::Call,
             };
+
             if objective.is_enabled {
                 let sum = sums.entry(scope).or_insert_with(|| Sum {
                     objective,
@@ -240,6 +248,7 @@ impl Budget {
         let Some(wait_ms) = waits.quantile_ms(0.95) else {
             return slow;
         };
+
         let [slow_ms, all_ms] = [limit_ms, 0.0].map(|it| sum.figures.time_above_ms(it));
         let work = self
             .fast_work
@@ -247,6 +256,7 @@ impl Budget {
         work.add(bucket.end_ms, all_ms - slow_ms, 0.0);
         let burst_ms = BURST_FACTOR * work.events_since(bucket.start_ms - wait_ms as i64);
         let unexplained = waits.slower_than(limit_ms + burst_ms);
+
         // A busy consumer always has enough fast work, but its slow messages still hold up others.
         let behind_slow = waits.slower_than(limit_ms) * slow_ms / all_ms.max(limit_ms);
         slow.max(unexplained).max(behind_slow)
@@ -272,6 +282,7 @@ impl Budget {
         let (_, last) = self.slices.iter().rev().nth(1)?;
         let last_ms = last.quantile_ms(self.objective.fast);
         last_ms.filter(|it| *it >= limit / 2.0)?;
+
         [1, 2, 4, 6].into_iter().find_map(|slices_per_part| {
             let levels = self.levels(clock, slices_per_part)?;
             let value = *levels

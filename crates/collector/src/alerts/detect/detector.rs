@@ -103,9 +103,11 @@ impl Detector {
             reports.into_iter().partition(|it| it.has_stopped);
         let of = |all: &[Arc<ProcessReport>]| resources(all.iter().map(|it| &**it), now_ms);
         checks.extend(of(&running));
+
         // The detector's clock stands still after the system's was set back. Outages must not wait for it.
         let wall = Clock { now_ms, ..clock };
         self.failures.sample(checks, of(&stopped), wall);
+
         let bucket = now_ms / clock.bucket_ms;
         if self.measured.0 != bucket {
             match running.is_empty() {
@@ -120,6 +122,7 @@ impl Detector {
             ];
             self.measured = (bucket, all.concat());
         }
+
         self.findings.clear();
         for finding in &self.measured.1 {
             let mut finding = finding.clone();
@@ -148,6 +151,7 @@ impl Detector {
                 self.budgets.add(&bucket, clock);
             }
         }
+
         for bucket in self.history.fine() {
             if bucket.end_ms > self.added_ms && bucket.end_ms <= now_ms {
                 self.budgets.add(&bucket, clock);
@@ -155,10 +159,12 @@ impl Detector {
                 self.added_ms = bucket.end_ms;
             }
         }
+
         if self.trimmed_ms <= clock.ago(SHORT) {
             self.budgets.trim(clock);
             self.trimmed_ms = now_ms;
         }
+
         let registered = self.history.directory.running();
         self.fleet.sample(processes, &registered, clock);
         self.backlogs.sample(processes, clock);
@@ -191,6 +197,7 @@ impl Detector {
             self.rank(incidents, publications);
             self.ranked_ms = self.clock.now_ms;
         }
+
         for incident in incidents.iter_mut().filter(|it| it.resolved_ms.is_none()) {
             // The quiet time of new alerts counts from here.
             for alert in incident.alerts.iter().filter(|it| it.is_firing()) {
@@ -200,6 +207,7 @@ impl Detector {
                 incident.resolved_ms = Some(self.clock.now_ms);
             }
         }
+
         let resolved = incidents.iter().filter(|it| it.resolved_ms.is_some());
         if resolved.clone().count() > RESOLVED_MAX {
             let oldest = resolved.min_by_key(|it| it.resolved_ms).map(|it| it.id);
@@ -220,6 +228,7 @@ impl Detector {
         let new = self.findings.iter().filter(|it| !keys.contains(it.0));
         let mut new = Vec::from_iter(new.map(|it| it.1));
         new.sort_by_key(|it| (it.alert.kind, it.alert.service != STORE));
+
         new.retain(|finding| {
             let (alert, names) = (&finding.alert, finding.resources());
             let Some(resource) = alert.resource() else {
@@ -255,6 +264,7 @@ impl Detector {
             publications,
             clock,
         };
+
         let id_step = match self.failures.lacks_quorum() {
             true => ID_STEP_WITHOUT_QUORUM,
             false => 1,
@@ -267,10 +277,12 @@ impl Detector {
         for finding in self.new_findings(incidents) {
             grouping.add(incidents, finding, diagnosis.causes(&[finding]));
         }
+
         for incident in incidents.iter_mut().filter(|it| self.is_developing(it)) {
             let firing = incident.alerts.iter().filter(|it| it.is_firing());
             let findings = firing.filter_map(|it| self.findings.get(&it.key()));
             let findings: Vec<_> = findings.collect();
+
             // A service that is not ready gets no requests, so its failed database leaves the figures.
             let is_explained = incident
                 .causes
@@ -297,6 +309,7 @@ impl Detector {
                 ..finding.alert.clone()
             };
         }
+
         let holds = finding.is_some()
             || self.failures.holds(alert)
             || match alert.kind {
@@ -310,16 +323,19 @@ impl Detector {
                 kind if kind.is_outage() => false,
                 _ => self.limit_holds(alert),
             };
+
         if let Some(severity) = finding.map(|it| it.alert.severity()) {
             self.grade(alert, severity);
         } else if holds && alert.kind == AlertKind::Certificate && !self.limits.has_value(&key) {
             self.count_down(alert);
         }
+
         let quiet = if alert.kind.is_outage() {
             OUTAGE_QUIET
         } else {
             QUIET
         };
+
         let held_ms = self.held_ms.entry(key.clone()).or_insert(clock.now_ms);
         if holds {
             *held_ms = clock.now_ms;

@@ -31,6 +31,7 @@ impl Failures {
     pub(super) fn sample(&mut self, checks: Vec<Check>, of_stopped: Vec<Check>, clock: Clock) {
         let keyed = |check: Check| Some((check.alert.clone()?, check));
         self.checks = checks.into_iter().filter_map(keyed).collect();
+
         // A full disk stays full without its process, but a certificate is no longer served.
         for (key, check) in of_stopped.into_iter().filter_map(keyed) {
             let is_expiring = key.0 == AlertKind::Certificate && check.state != State::Ok;
@@ -39,6 +40,7 @@ impl Failures {
             }
         }
         self.retired.retain(|key| !self.checks.contains_key(key));
+
         let failing = self.checks.keys().filter(|key| self.is_failing(key));
         let since = |key: &AlertKey| {
             self.since_ms
@@ -86,6 +88,7 @@ impl Failures {
                 }
                 finding.add_to(findings);
             }
+
             if let Some(finding) = findings.get_mut(key) {
                 finding.alert.advice.clone_from(&check.advice);
             }

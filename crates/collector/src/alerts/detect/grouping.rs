@@ -43,6 +43,7 @@ impl Grouping<'_> {
         let mut open: Vec<_> = open.collect();
         let (is_full, alert) = (open.len() >= OPEN_MAX, finding.alert.clone());
         open.retain(|it| it.alerts.len() < ALERTS_MAX);
+
         let mut chosen = open
             .iter()
             .rposition(|it| self.is_related(it, finding, &causes));
@@ -50,6 +51,7 @@ impl Grouping<'_> {
             // In an unrelated incident, the alert still notifies.
             chosen = open.iter().rposition(|it| !self.silenced.contains(&it.id));
         }
+
         match chosen {
             Some(at) => open[at].alerts.push(alert),
             None if is_full => {}
@@ -78,6 +80,7 @@ impl Grouping<'_> {
         let is_repeated = incident.alerts.iter().any(|it| {
             it.key() == alert.key() && it.resolved_ms >= Some(alert.started_ms - RELAPSE_MS)
         });
+
         let (age_ms, is_not_silenced) = (
             alert.started_ms - incident.opened_ms,
             !self.silenced.contains(&incident.id),
@@ -88,6 +91,7 @@ impl Grouping<'_> {
             .alerts
             .iter()
             .any(|it| it.kind.is_outage() && it.started_ms >= finding.onset_ms);
+
         if is_not_silenced
             && incident
                 .alerts
@@ -96,6 +100,7 @@ impl Grouping<'_> {
         {
             return true;
         }
+
         if is_not_silenced
             && !can_last_for_days(alert.kind)
             && !has(can_last_for_days)
@@ -103,6 +108,7 @@ impl Grouping<'_> {
         {
             return true;
         }
+
         match alert.kind {
             AlertKind::Service if is_after_member(REGISTRY_DELAY_MS) => true,
             kind if is_symptom(kind) && is_after_member(SPREAD_MS) => true,
@@ -275,12 +281,14 @@ mod tests {
                 let listed = CHAIN[1..].iter().filter(|it| Some(**it) != lost);
                 let listed = listed.map(|service| Registered::at(service, "1", service));
                 self.history.directory.update(listed, self.now_ms);
+
                 let report = Report {
                     instances: vec![instance("gateway", "1")],
                     series: series(situation),
                     ..Report::default()
                 };
                 self.history.add(report, self.now_ms - 1);
+
                 let check = |name| {
                     Check::of_alert(AlertKind::Service, (name, ""), "").with(State::Failure, "")
                 };
@@ -310,11 +318,13 @@ mod tests {
                 detail,
             ];
             let [service, instance, peer, detail] = names.map(str::to_owned);
+
             let figures = Figures {
                 count: 50,
                 errors: 50 * u64::from(has_failed),
                 latencies: vec![(30, 50)],
             };
+
             all.push((
                 SeriesKey {
                     service,
@@ -326,6 +336,7 @@ mod tests {
                 figures,
             ));
         };
+
         count(
             "gateway",
             Kind::Request,
@@ -333,10 +344,12 @@ mod tests {
             "GET /",
             situation.failing.is_some(),
         );
+
         for _ in 0..4 * usize::from(situation.is_breaker_open) {
             count("gateway", Kind::Request, "", "GET /", true);
             count("gateway", Kind::Call, "shop", "", true);
         }
+
         for at in 1..=situation.failing.unwrap_or(CHAIN.len() - 1) {
             let (mut caller, service) = (CHAIN[at - 1], CHAIN[at]);
             let (has_failed, is_last) =
@@ -346,6 +359,7 @@ mod tests {
                 count("gateway", Kind::Request, "", "GET /", has_failed);
                 caller = "gateway";
             }
+
             let has_no_instance = is_last && situation.is_deregistered && caller == "gateway";
             count(
                 caller,
@@ -374,11 +388,13 @@ mod tests {
                         ..Situation::default()
                     };
                     let mut system = System::warm(healthy);
+
                     let fault = Situation {
                         failing: Some(at),
                         is_dead,
                         ..healthy
                     };
+
                     // The callers alert before the registry or the spans tell of the fault.
                     system.run(
                         Situation {
@@ -388,6 +404,7 @@ mod tests {
                         3,
                     );
                     assert_eq!(system.incidents.len(), 1);
+
                     system.run(
                         Situation {
                             is_deregistered: is_dead,
@@ -396,6 +413,7 @@ mod tests {
                         },
                         20,
                     );
+
                     let case = format!("{has_cycles} {is_anonymous} {is_dead}");
                     assert_eq!(
                         system.first_causes(),
@@ -416,6 +434,7 @@ mod tests {
             is_member_lost: true,
             ..Situation::default()
         };
+
         system.run(dead, 1);
         system.run(
             Situation {
@@ -424,6 +443,7 @@ mod tests {
             },
             20,
         );
+
         let causes = Vec::from_iter(
             system
                 .incidents
@@ -459,6 +479,7 @@ mod tests {
             };
             system.run(fault, buckets);
             system.detector.silenced = silenced;
+
             system.run(
                 Situation {
                     is_dead: true,

@@ -123,6 +123,7 @@ impl Ledger {
         if self.last(clock, SHORT).burn_rate(target) < HOLD_RATE {
             return None;
         }
+
         RULES.into_iter().find_map(|(threshold, long, short)| {
             // The first events of a fresh start would stand for the whole long window.
             let is_covered = self.0[0].0 <= clock.ago(short);

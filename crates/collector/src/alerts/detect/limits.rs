@@ -56,6 +56,7 @@ impl Limits {
     ) {
         let mut worst = BTreeMap::from_iter(checked);
         self.addresses.clear();
+
         for process in processes {
             let ids = process
                 .instances
@@ -63,6 +64,7 @@ impl Limits {
                 .filter_map(|it| it.id.rsplit_once('-'));
             let known = self.addresses.entry(process.machine.clone()).or_default();
             known.extend(ids.map(|(host, _)| host.to_owned()));
+
             let readings = process.metrics.iter();
             for (key, new) in readings.filter_map(|it| reading(it, process)) {
                 let known = worst.entry(key).or_insert(new);
@@ -71,8 +73,10 @@ impl Limits {
                 }
             }
         }
+
         self.gauges.retain(|_, it| it.0.is_newer_than(clock, SHORT));
         self.current.clear();
+
         for (key, (value, limit)) in worst {
             if self.gauges.len() < GAUGES_MAX || self.gauges.contains_key(&key) {
                 let gauge = self.gauges.entry(key.clone()).or_default();
@@ -100,6 +104,7 @@ impl Limits {
                 _ if value < FORECAST_FROM * limit => None,
                 _ => Some((trend.forecast(clock, limit, &WINDOWS)?, trend.series())),
             }?;
+
             let addresses = self
                 .addresses
                 .get(route)
@@ -109,6 +114,7 @@ impl Limits {
                 ..Finding::new(clock, *kind, (service, route), signal, series)
             })
         });
+
         let mut findings = Vec::from_iter(findings);
         name_other_users(&mut findings);
         findings
@@ -141,6 +147,7 @@ fn name_other_users(findings: &mut [Finding]) {
                 .push(finding.alert.service.clone());
         }
     }
+
     for Finding { alert, .. } in findings {
         let all = alert.resource().and_then(|resource| users.get(&resource));
         let others = all

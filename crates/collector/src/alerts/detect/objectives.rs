@@ -92,6 +92,7 @@ impl Entry {
                 "{name}: expected a percentage from 90 to below 100"
             )),
         };
+
         let latency_ms = match &self.latency {
             None => inherited.latency_ms,
             Some(text) => (catena_text::duration(text).ok())
@@ -133,17 +134,21 @@ impl Objectives {
         if entries.len() > ENTRIES_MAX {
             return Err(format!("expected at most {ENTRIES_MAX} entries"));
         }
+
         // An entry inherits from more general ones, which this order puts first.
         let mut entries: Vec<_> = (1..).zip(entries).collect();
         entries.sort_by_key(|(_, it)| (!it.service.is_empty(), !it.route.is_empty()));
+
         let mut all = Self::default();
         for (number, entry) in entries {
             let invalid = |problem: &str| format!("entry {number}: {problem}");
             if entry.service.is_empty() && !entry.route.is_empty() {
                 return Err(invalid("a route needs a service"));
             }
+
             let objective = entry.apply(all.of(&entry.service, "").1);
             let objective = objective.map_err(|problem| invalid(&problem))?;
+
             if !entry.route.is_empty() {
                 let (method, path) = method_and_path(&entry.route);
                 let patterns = all.patterns.entry(entry.service.clone()).or_default();
@@ -151,6 +156,7 @@ impl Objectives {
                 let _is_pattern =
                     patterns.insert(&path, Vec::from_iter(method), entry.route.clone());
             }
+
             let routes = all.entries.entry(entry.service).or_default();
             if routes.insert(entry.route, objective).is_some() {
                 return Err(invalid("another entry has the same service and route"));

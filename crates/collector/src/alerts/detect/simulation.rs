@@ -108,6 +108,7 @@ impl Simulation {
     pub(super) fn step(&mut self) {
         (0..self.load).for_each(|number| self.request(number % 2));
         let taken = self.lag.min(self.capacity) * usize::from(self.dead != "mailer");
+
         // The messages of a bucket arrive at once, and each waits for those before it.
         let (names, mut wait_ms) = (["mailer", "1", "shop", "mail"], self.wait_ms);
         for number in 0..taken {
@@ -118,6 +119,7 @@ impl Simulation {
             wait_ms += outcome.0;
         }
         self.lag -= taken;
+
         let labels = [("group", "mailer"), ("topic", "mail")];
         let lag = gauge("catena_queue_lag", &labels, self.lag as f64);
         let processes = [
@@ -126,6 +128,7 @@ impl Simulation {
             (self.shops[0].clone(), Vec::new()),
             (self.shops[1].clone(), Vec::new()),
         ];
+
         self.now_ms += BUCKET_MS;
         for (instance, metrics) in processes {
             if instance.service != self.dead {
@@ -139,6 +142,7 @@ impl Simulation {
                 self.history.add(report, self.now_ms - 1);
             }
         }
+
         self.detector
             .observe(&Objectives::default(), self.checks.clone(), self.now_ms);
         (self.detector).update(&mut self.incidents, &self.publications);
@@ -152,6 +156,7 @@ impl Simulation {
                 self.work("shop", 2.0),
                 self.work(&format!("shop {id}"), 1.0),
             );
+
             let peers = [
                 ("database", Kind::Database),
                 ("cache", Kind::Cache),
@@ -163,12 +168,14 @@ impl Simulation {
                 outcome = both(outcome, call);
             }
             self.count(["shop", id, "", "POST /"], Kind::Request, outcome);
+
             let publication = self.work("queue", 1.0);
             self.count(["shop", id, "queue", "mail"], Kind::Publish, publication);
             self.lag += 1;
             outcome = both(outcome, self.work(&format!("way to {id}"), 1.0));
             self.count(["gateway", "1", "shop", id], Kind::Call, outcome);
         }
+
         let outcome = both(outcome, self.work("gateway", 1.0));
         self.count(["gateway", "1", "", "POST /"], Kind::Request, outcome);
     }
@@ -193,6 +200,7 @@ impl Simulation {
             peer,
             detail,
         };
+
         let bucket = latency_bucket(Duration::from_secs_f64(latency_ms / 1000.0));
         let figures = Figures {
             count: 1,

@@ -98,6 +98,7 @@ fn healthy_load_raises_no_alert_in_three_times_the_longest_window() {
         if let step @ (900 | 910) = bucket % 1000 {
             system.shops[usize::from(step == 910)] = instance("shop", &bucket.to_string());
         }
+
         // A store that compacts at half of its quota, and a disk that gets one large file.
         let (shop, free) = ([("service", "shop")], if bucket < 500 { 35.0 } else { 9.0 });
         system.checks = store(Quorum::Confirmed, &[using((bucket % 520) as f64, 0.0)]);
@@ -132,6 +133,7 @@ fn each_fault_opens_one_incident_with_its_cause_first() {
         ("bank", "server bank"),
         ("mailer", "service mailer"),
     ];
+
     for (seed, (place, cause)) in (0..).zip(places) {
         for (delay_ms, errors) in [(400.0, 0.0), (0.0, 0.2)] {
             let mut system = warm(seed);
@@ -210,6 +212,7 @@ fn growing_gauges_alert_before_their_limits() {
         (AlertKind::Outbox, "catena_outbox_messages", "catena_outbox_messages_max", 10.0),
         (AlertKind::Disk, "catena_disk_free_bytes", "catena_disk_size_bytes", -5.0),
     ];
+
     for (expected, name, limit, growth) in cases {
         let (kind, signal) = first_alert(&mut warm(6), |system, step| {
             let (labels, start) = ([("service", "shop")], if growth < 0.0 { 1e3 } else { 0.0 });
@@ -219,6 +222,7 @@ fn growing_gauges_alert_before_their_limits() {
         let is_early = matches!(signal, Signal::Forecast { value: ..800.0, .. });
         assert!(kind == expected && is_early, "{name}: {kind:?} {signal:?}");
     }
+
     for (expected, quota, disk) in [
         (AlertKind::StoreQuota, 30.0, 0.0),
         (AlertKind::Disk, 0.0, 5.0),
@@ -275,6 +279,7 @@ fn incident_outlasts_pauses_and_failovers_and_ends_after_the_fault() {
     for (dead, errors) in [("", 0.3), ("mailer", 0.0)] {
         let mut system = warm(9);
         (system.dead, system.fault) = (dead, ("database", 0.0, errors));
+
         let cause = first_cause(&mut system);
         for round in 0..6 {
             system.fault.2 = errors * f64::from(round % 2);
@@ -282,6 +287,7 @@ fn incident_outlasts_pauses_and_failovers_and_ends_after_the_fault() {
             system.fail_over();
         }
         assert_eq!(system.incidents[0].resolved_ms, None, "{cause}");
+
         (system.dead, system.fault.2) = ("", 0.0);
         system.run(200);
         assert_eq!(system.incidents.len(), 1, "{cause}");
@@ -297,6 +303,7 @@ fn restart_raises_no_alert_and_each_further_outage_opens_an_incident() {
         Quorum::Confirmed,
         &[good.clone(), good.clone(), good.clone()],
     );
+
     let one_dead = store(Quorum::Confirmed, &[good.clone(), good.clone(), None]);
     let two_dead = store(Quorum::Lost, &[good, None, None]);
     let steps: [(&Vec<Check>, usize, &[&str]); 5] = [
@@ -306,6 +313,7 @@ fn restart_raises_no_alert_and_each_further_outage_opens_an_incident() {
         (&two_dead, 3, &["member m3", "member m2,quorum"]),
         (&healthy, 3, &[]),
     ];
+
     for (checks, buckets, expected) in steps {
         system.checks.clone_from(checks);
         system.run(buckets);
@@ -342,6 +350,7 @@ fn missing_gauges_resolve_only_the_certificate_of_a_process_that_has_shut_down()
                 expiry,
             ),
         ];
+
         system.run(1);
         system.is_stopping = is_stopping;
         system.run(1);
@@ -400,6 +409,7 @@ fn limits_escalate_at_each_stage_but_not_while_they_fluctuate() {
         });
         system.checks = store(Quorum::Confirmed, &[answer]);
     };
+
     let disk: fn(&mut Simulation, f64) =
         |system, used| system.checks = store(Quorum::Confirmed, &[using(0.0, used)]);
     let outbox: fn(&mut Simulation, f64) = |system, used| {
@@ -409,10 +419,12 @@ fn limits_escalate_at_each_stage_but_not_while_they_fluctuate() {
             gauge("catena_outbox_messages_max", &labels, 1e3),
         ];
     };
+
     for set in [quota, disk, outbox] {
         let mut system = warm(16);
         first_alert(&mut system, |system, step| set(system, 10.0 * step));
         assert_eq!(grade(&system), (Severity::Warning, None));
+
         let [reached, _, again, full] = [985.0, 975.0, 985.0, 1e3].map(|used| {
             set(&mut system, used);
             system.run(3);
@@ -442,6 +454,7 @@ fn errors_escalate_when_most_requests_fail() {
 fn each_certificate_has_one_alert_that_escalates_even_without_data() {
     let mut system = warm(18);
     let expiry = (system.now_ms / 1000 + 100) as f64;
+
     // The member 10.0.0.1 runs on the machine a.
     system.shops[0].id = "10.0.0.1-80".to_owned();
     for services in [["gateway", "store"], ["chat", "user"]] {
@@ -453,6 +466,7 @@ fn each_certificate_has_one_alert_that_escalates_even_without_data() {
         }
         system.run(2);
     }
+
     assert_eq!(
         firing(&system),
         ["certificate 10.0.0.1,certificate b,certificate c"]
@@ -462,6 +476,7 @@ fn each_certificate_has_one_alert_that_escalates_even_without_data() {
         ["chat", "gateway", "user"]
     );
     assert_eq!(grade(&system), (Severity::Warning, None));
+
     system.run(5);
     system.checks = store(Quorum::Lost, &[]);
     system.fail_over();

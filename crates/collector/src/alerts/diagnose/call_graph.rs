@@ -61,6 +61,7 @@ impl<'a> CallGraph<'a> {
         let mut periods: Vec<&Bucket> = earlier.iter().map(|it| &**it).collect();
         let normal_seconds = periods.iter().map(|it| it.seconds()).sum();
         periods.push(recent);
+
         let all = by_place(&periods);
         let node = |(place, figures): (&Place<'_>, &Vec<Figures>)| {
             let mut normal: Vec<Sample> = figures.iter().map(sample).collect();
@@ -70,6 +71,7 @@ impl<'a> CallGraph<'a> {
                 Place::Call { to, .. } if !to.1.is_empty() => all.get(&Place::Callers(to.0)),
                 _ => None,
             };
+
             let unused = normal[..earlier.len()]
                 .iter_mut()
                 .take_while(|it| it.count == 0.0);
@@ -79,6 +81,7 @@ impl<'a> CallGraph<'a> {
                     ..sample(of_service)
                 };
             }
+
             if let Place::Instance(service, id) = *place
                 && let Some(member) = fleet.get(service, id)
             {
@@ -86,10 +89,12 @@ impl<'a> CallGraph<'a> {
                     sample.saturation = member.cores(period.start_ms, period.end_ms);
                 }
             }
+
             let recent = normal.pop().into_iter().collect();
             keep_lower_half(&mut normal, |it| &mut it.latency);
             keep_lower_half(&mut normal, |it| &mut it.errors);
             keep_lower_half(&mut normal, |it| &mut it.saturation);
+
             Node {
                 callees: Vec::new(),
                 normal,
@@ -101,6 +106,7 @@ impl<'a> CallGraph<'a> {
                 },
             }
         };
+
         let call = |place: &Place<'a>| match place {
             Place::Call { to, from, .. } => Some((from.0, to.0)),
             _ => None,
@@ -128,6 +134,7 @@ impl<'a> CallGraph<'a> {
                 ],
                 Place::Service(_) | Place::Callers(_) | Place::Waits(..) => continue,
             };
+
             for (caller, callee) in edges {
                 if let (Some(caller), Some(callee)) = (self.find(caller), self.find(callee)) {
                     self.nodes[caller].callees.push(callee);
@@ -148,6 +155,7 @@ impl<'a> CallGraph<'a> {
             else {
                 continue;
             };
+
             let is_attempt = |other: &usize| matches!(self.places[*other], Place::Call { to, from: caller, .. } if caller == from && !to.1.is_empty());
             let is_harmed = |other: &usize| {
                 let anomalies =
@@ -157,6 +165,7 @@ impl<'a> CallGraph<'a> {
                     .flatten()
                     .any(|(usual, recent)| *recent >= 2.0 * usual)
             };
+
             // Calls to the same service are neighbours.
             let others =
                 (at..self.places.len()).take_while(|it| self.places[*it].subject().0 == service);
@@ -237,14 +246,17 @@ impl<'a> CallGraph<'a> {
         let Place::Call { to, from, kind } = self.places[at] else {
             return false;
         };
+
         let is_sibling = |other: &usize| {
             matches!(self.places[*other], Place::Call { to: peer, from: caller, .. }
                 if peer == to && caller.0 == from.0)
         };
+
         let is_well = |other: usize| {
             let is_calm = |it| self.rise(other, it) <= self.rise(at, it) / 10.0;
             other != at && self.count(other) >= self.count(at) && is_calm(measure)
         };
+
         // Calls to the same peer are neighbours.
         let before = (0..at).rev().take_while(is_sibling);
         let after = (at..self.places.len()).take_while(is_sibling);
@@ -274,6 +286,7 @@ fn by_place<'a>(periods: &[&'a Bucket]) -> BTreeMap<Place<'a>, Vec<Figures>> {
                 from,
                 kind,
             };
+
             let places = match kind {
                 Kind::Request | Kind::Consume => {
                     vec![Place::Service(from.0), Place::Instance(from.0, from.1)]
@@ -282,6 +295,7 @@ fn by_place<'a>(periods: &[&'a Bucket]) -> BTreeMap<Place<'a>, Vec<Figures>> {
                 Kind::Database | Kind::Cache | Kind::Publish => vec![call("")],
                 Kind::Wait => vec![Place::Waits(from.0, &key.peer)],
             };
+
             for place in places {
                 let empty = || vec![Figures::default(); periods.len()];
                 all.entry(place).or_insert_with(empty)[at].add(figures);

@@ -77,10 +77,12 @@ impl Diagnosis<'_> {
                 merge(&mut causes, cause);
             }
         }
+
         let onset_ms = findings.iter().map(|it| it.onset_ms).min().unwrap_or(0);
         for change in self.changes(&causes, onset_ms) {
             merge(&mut causes, change);
         }
+
         let sum: f64 = causes.iter().map(|it| it.score).sum();
         causes.sort_by(|a, b| b.score.total_cmp(&a.score));
         causes.truncate(CAUSES_MAX);
@@ -97,6 +99,7 @@ impl Diagnosis<'_> {
             }
             Signal::Burn { .. } | Signal::Check => Vec::new(),
         };
+
         let mut causes = match alert.kind {
             AlertKind::Errors => self.ranked(service, Measure::Errors),
             AlertKind::Latency | AlertKind::LatencyForecast => self.of_latency(service),
@@ -120,6 +123,7 @@ impl Diagnosis<'_> {
             }
             _ => vec![cause(CauseKind::Service, service, 1.0, limit)],
         };
+
         if causes.is_empty() {
             causes.push(cause(CauseKind::Service, service, 0.01, Vec::new()));
         }
@@ -155,6 +159,7 @@ impl Diagnosis<'_> {
                 .map(|at| graph.lost_ms(at))
                 .fold(0.0, f64::max)
         };
+
         let waits = graph
             .places
             .iter()
@@ -163,6 +168,7 @@ impl Diagnosis<'_> {
                 Place::Waits(consumer, publisher) if consumer == service => Some((at, publisher)),
                 _ => None,
             });
+
         let longest = waits
             .clone()
             .map(|it| it.0)
@@ -170,6 +176,7 @@ impl Diagnosis<'_> {
         let Some(longest) = longest.filter(|at| graph.lost_ms(*at) > lost_ms(service)) else {
             return self.ranked(service, Measure::Latency);
         };
+
         let share = |lost_ms: f64| (lost_ms / 1000.0 / graph.recent_seconds).min(1.0);
         let mut causes = vec![cause(
             CauseKind::Consumer,
@@ -177,6 +184,7 @@ impl Diagnosis<'_> {
             PAUSED_SCORE,
             self.evidence(longest),
         )];
+
         let mut services: Vec<&str> = waits.map(|it| it.1).collect();
         services.retain(|name| *name != service);
         services.push(service);
@@ -186,6 +194,7 @@ impl Diagnosis<'_> {
                 causes.push(cause);
             }
         }
+
         for (at, place) in graph.places.iter().enumerate() {
             if let Place::Call {
                 to,
@@ -203,6 +212,7 @@ impl Diagnosis<'_> {
                 ));
             }
         }
+
         causes.retain(|cause| cause.score > 0.0);
         causes
     }
@@ -219,6 +229,7 @@ impl Diagnosis<'_> {
             taker.score = 1.0;
             return vec![taker];
         }
+
         // The ranking counts as far as the consumer is slower or fails more than usual, and the
         // backlog for the rest.
         let mut causes = vec![taker];
@@ -235,6 +246,7 @@ impl Diagnosis<'_> {
                 causes.push(cause);
             }
         }
+
         causes.retain(|cause| cause.score > 0.0);
         causes
     }
@@ -246,6 +258,7 @@ impl Diagnosis<'_> {
         let harm = |at| graph.rise(at, measure) * graph.count(at) + f64::EPSILON;
         let targets: Vec<usize> = targets.iter().filter_map(|it| graph.find(*it)).collect();
         let all: f64 = targets.iter().copied().map(harm).sum();
+
         let mut blames = BTreeMap::<&str, Blame<'_>>::new();
         for &target in &targets {
             for (at, score) in rank(&graph.nodes, target, measure) {
@@ -261,6 +274,7 @@ impl Diagnosis<'_> {
                 blame.nodes.push((at, score));
             }
         }
+
         let causes = blames.into_iter();
         causes.map(|(name, it)| self.describe(name, &it)).collect()
     }
@@ -271,6 +285,7 @@ impl Diagnosis<'_> {
         let [own, of_callers] = blame.views;
         let is_main = |it: &(&&str, &f64)| *it.1 >= INSTANCE_SHARE * (own + of_callers);
         let main = blame.instances.iter().find(is_main).map(|it| *it.0);
+
         let is_in_fleet = self.fleet.of(name).next().is_some();
         // Spans can have ids that belong to no instance in particular.
         let is_instance = |id: &str| match is_in_fleet {
@@ -283,6 +298,7 @@ impl Diagnosis<'_> {
                 it.0 == name && it.1 != id && is_instance(it.1) && self.graph.count(at) > 0.0
             })
         };
+
         let instance = main.filter(|id| is_instance(id) && has_sibling(id));
         let kind = match self.graph.places[at] {
             _ if instance.is_some() => CauseKind::Instance,
@@ -296,6 +312,7 @@ impl Diagnosis<'_> {
             },
             _ => CauseKind::Service,
         };
+
         let member = instance.and_then(|id| self.fleet.get(name, id));
         let silent = member.filter(|it| it.is_silent).map(|it| it.reported_ms);
         let silent = silent.or(self.fleet.down_since(name));
@@ -317,6 +334,7 @@ impl Diagnosis<'_> {
         );
         let count: f64 = graph.nodes[at].normal.iter().map(|it| it.count).sum();
         let normal = count / graph.normal_seconds;
+
         let recent = graph.count(at) / graph.recent_seconds;
         let has_changed = normal > 0.0 && !(0.5..2.0).contains(&(recent / normal));
         let evidence = [
@@ -342,6 +360,7 @@ impl Diagnosis<'_> {
             let is_suspect = |id: &String| suspect.instance.as_ref().is_none_or(|it| it == id);
             let members = self.fleet.of(&suspect.name);
             let mut deployed = members.filter(|it| is_suspect(&it.instance.id));
+
             let is_recent = |at_ms: &i64| just_before.contains(at_ms);
             let deployed = deployed.find_map(|it| Some((it, it.deployed_ms.filter(is_recent)?)));
             if let Some((member, at_ms)) = deployed {
@@ -355,12 +374,14 @@ impl Diagnosis<'_> {
                 (change.evidence).insert(0, Evidence::Deployed { at_ms, version });
                 changes.push(change);
             }
+
             for it in self.publications.iter().filter(|it| is_recent(&it.at_ms)) {
                 let weight = match &*it.service {
                     service if service == suspect.name => CHANGE_WEIGHT,
                     SHARED => RESTART_WEIGHT,
                     _ => continue,
                 };
+
                 let (at_ms, document) = (it.at_ms, it.document.clone());
                 let evidence = vec![Evidence::Configured { at_ms, document }];
                 let score = weight * suspect.score;
@@ -394,6 +415,7 @@ fn merge(causes: &mut Vec<Cause>, mut new: Cause) {
     let Some(known) = causes.iter_mut().find(is_same) else {
         return causes.push(new);
     };
+
     if new.score > known.score {
         std::mem::swap(known, &mut new);
     }

@@ -57,6 +57,7 @@ impl Fleet {
             member.is_silent = true;
             member.reported_ms > clock.ago(KEPT)
         });
+
         for process in processes {
             let mut metrics = process.metrics.iter();
             let cpu = metrics.find(|it| it.name == "process_cpu_seconds_total");
@@ -73,6 +74,7 @@ impl Fleet {
                 }
             }
         }
+
         for instance in registered {
             let known = self.get(&instance.service, &instance.id);
             if known.is_none_or(|it| !it.sends_reports)

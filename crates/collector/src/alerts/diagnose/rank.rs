@@ -87,6 +87,7 @@ pub fn rank(nodes: &[Node], target: usize, measure: Measure) -> Vec<(usize, f64)
         Measure::Errors => &errors,
         Measure::Saturation => &saturation,
     };
+
     let (mut blame, mut scores) = (vec![0.0; nodes.len()], vec![0.0; nodes.len()]);
     let mut links = Vec::new();
     for Visit {
@@ -105,6 +106,7 @@ pub fn rank(nodes: &[Node], target: usize, measure: Measure) -> Vec<(usize, f64)
             false => (direct.explained(at, callee))
                 .max(latency.explained(at, callee) * latency.0[at].severity),
         };
+
         let shares: Vec<f64> = callees.iter().map(share).collect();
         let sum = shares.iter().sum::<f64>() + closing.iter().map(share).sum::<f64>();
         let own = if at == target { 1.0 } else { blame[at] };
@@ -113,15 +115,18 @@ pub fn rank(nodes: &[Node], target: usize, measure: Measure) -> Vec<(usize, f64)
             blame[callee] = f64::min(blame[callee] + own * share.max(LEAK), 1.0);
             links.push((at, callee, share));
         }
+
         let others = [&latency, &errors, &saturation].map(|it| it.0[at].strength());
         let strength = (direct.0[at].strength())
             .max(INDIRECT * others.into_iter().fold(0.0, f64::max))
             .max(f64::from(nodes[at].is_down));
         scores[at] = own * (1.0 - sum).max(LEAK) * strength;
     }
+
     for (caller, callee, share) in links.into_iter().rev() {
         scores[caller] = f64::max(scores[caller], INDIRECT * share * scores[callee]);
     }
+
     let scores = scores.into_iter().enumerate();
     let mut ranked: Vec<_> = scores.filter(|it| it.1 > 0.0 || it.0 == target).collect();
     ranked.sort_by(|a, b| b.1.total_cmp(&a.1));
@@ -142,6 +147,7 @@ fn callers_first(nodes: &[Node], target: usize) -> Vec<Visit> {
     let (mut is_seen, mut is_done) = (vec![false; nodes.len()], vec![false; nodes.len()]);
     let (mut order, mut stack) = (Vec::new(), Vec::new());
     stack.extend((target < nodes.len()).then_some((target, 0)));
+
     while let Some((at, next)) = stack.pop() {
         is_seen[at] = true;
         if let Some(&callee) = nodes[at].callees.get(next) {
@@ -157,6 +163,7 @@ fn callers_first(nodes: &[Node], target: usize) -> Vec<Visit> {
                     .iter()
                     .any(|it| nodes[*it].role != Role::Server)
             });
+
             order.push(Visit {
                 at,
                 callees,

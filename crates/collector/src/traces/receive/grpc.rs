@@ -143,6 +143,7 @@ async fn export(
         Ok(rejected) => grpc_response(&signal.map(|it| it.answer(rejected)).unwrap_or_default()),
         Err(error) => Protocol::Grpc.error_response(error),
     };
+
     let accepted = HeaderValue::from_static("gzip");
     response
         .headers_mut()
@@ -169,6 +170,7 @@ async fn accept_messages(
 ) -> Result<i64> {
     // The first `whole` bytes are whole messages.
     let (mut pending, mut whole, mut rejected) = (Pending::default(), 0, 0);
+
     // Each group has its own export, but the service of log records holds for the whole stream.
     let log_service = Arc::new(Mutex::new(None));
     loop {
@@ -186,6 +188,7 @@ async fn accept_messages(
             (..GROUP_BYTES_MAX, _) => body.frame().now_or_never(),
             _ => None,
         };
+
         let has_ended = matches!(next, Some(None));
         if let Some(Some(frame)) = next {
             let data = frame.map_err(body_error)?.into_data().unwrap_or_default();
@@ -204,6 +207,7 @@ async fn accept_messages(
             };
             rejected += ingest.clone().accept(group, Box::new(decode)).await?;
         }
+
         match has_ended {
             true if pending.bytes().is_empty() => return Ok(rejected),
             true => return Err(invalid("the request ends within a message of gRPC")),

@@ -66,6 +66,7 @@ async fn export(ingest: Arc<Ingest>, read: Read, answer: Answer, request: Reques
     let text = |name| head.headers.get(name).and_then(|it| it.to_str().ok());
     let kind = text(header::CONTENT_TYPE).and_then(|it| it.split(';').next());
     let kind = kind.unwrap_or_default().trim().to_ascii_lowercase();
+
     // The middleware has undone gzip.
     let is_plain =
         text(header::CONTENT_ENCODING).is_none_or(|it| it.eq_ignore_ascii_case("identity"));
@@ -74,6 +75,7 @@ async fn export(ingest: Arc<Ingest>, read: Read, answer: Answer, request: Reques
         true => read_json(body, read, answer, export),
         false => read_protobuf(body, read, export),
     };
+
     let result = match is_plain && (kind == JSON || kind == PROTOBUF) {
         true => ingest.accept_body(body, Box::new(decode)).await,
         false => Err(
@@ -126,6 +128,7 @@ fn response(result: Result<i64>, answer: Answer, is_json: bool) -> Response {
             status
         }
     };
+
     let status = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let kind = [(header::CONTENT_TYPE, if is_json { JSON } else { PROTOBUF })];
     let mut response = (status, kind, body).into_response();

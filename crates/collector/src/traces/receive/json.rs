@@ -36,6 +36,7 @@ fn repair(mut rest: &str) -> String {
                 first.len_utf8()
             }
         };
+
         depth += usize::from(matches!(first, '[' | '{'));
         if depth > DEPTH_MAX {
             result.truncate(kept);

@@ -43,6 +43,7 @@ impl Export {
             attributes,
             ..Resource::default()
         });
+
         let scope = ScopeSpans {
             spans,
             ..ScopeSpans::default()

@@ -136,6 +136,7 @@ fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, Node<'a>)> {
     if rest.is_empty() {
         return None;
     }
+
     let (number, wire_type) = decode_key(rest).ok()?;
     let value = match wire_type {
         WireType::Varint => Node::Number(decode_varint(rest).ok()?),

@@ -80,6 +80,7 @@ pub(super) fn spans(request: Node<'_>, export: &mut Export) {
     {
         return export.spans.resource_spans.extend(request.resource_spans);
     }
+
     for group in request.list(1, "resourceSpans") {
         let spans = group
             .list(2, "scopeSpans")
@@ -98,12 +99,14 @@ fn span(span: Node<'_>) -> Span {
         attributes: attributes(event, 3),
         ..Event::default()
     };
+
     let link = |link: Node<'_>| Link {
         trace_id: link.get(1, "traceId").id(16),
         span_id: link.get(2, "spanId").id(8),
         attributes: attributes(link, 4),
         ..Link::default()
     };
+
     let status = span.get(15, "status");
     Span {
         trace_id: span.get(1, "traceId").id(16),
@@ -205,6 +208,7 @@ fn value(any: Node<'_>, depth: usize) -> Option<Value> {
         "kvlistValue",
         "bytesValue",
     ];
+
     let mut fields = (1..)
         .zip(kinds)
         .map(|(number, name)| (number, any.get(number, name)));

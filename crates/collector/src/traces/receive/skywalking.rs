@@ -56,6 +56,7 @@ pub(super) fn segment(segment: Node<'_>, export: &mut Export) {
         segment.get(5, "serviceInstance").text(),
     );
     add(&mut resource, "telemetry.sdk.name", "skywalking".to_owned());
+
     let (trace, id) = (
         segment.get(1, "traceId").text(),
         segment.get(2, "traceSegmentId").text(),
@@ -63,11 +64,13 @@ pub(super) fn segment(segment: Node<'_>, export: &mut Export) {
     if NO_TRACE.contains(&&*trace) || id.is_empty() {
         return;
     }
+
     let trace_id = Sw8::trace_id(&trace).to_be_bytes();
     let spans = segment.list(3, "spans").map(|it| Span {
         trace_id: trace_id.to_vec(),
         ..span(it, &id)
     });
+
     let mut spans = Vec::from_iter(spans);
     if let Some(last) = spans.last_mut()
         && segment.get(6, "isSizeLimited").integer() != 0
@@ -97,12 +100,14 @@ fn span(span: Node<'_>, segment: &str) -> Span {
         .to_vec(),
         ..Link::default()
     };
+
     let (own, parent) = (span.get(1, "spanId"), span.get(2, "parentSpanId"));
     let mut links = span.list(5, "refs").map(link);
     let parent_span_id = match (0..own.integer()).contains(&parent.integer()) {
         true => span_id(segment, parent).to_vec(),
         false => links.next().map(|it| it.span_id).unwrap_or_default(),
     };
+
     let layer = span.get(9, "spanLayer").one_of(&LAYERS);
     let kind = match (span.get(8, "spanType").one_of(&TYPES), layer) {
         (ENTRY, QUEUE) => SpanKind::Consumer,
@@ -111,10 +116,12 @@ fn span(span: Node<'_>, segment: &str) -> Span {
         (EXIT, _) => SpanKind::Client,
         _ => SpanKind::Internal,
     };
+
     let events = Vec::from_iter(span.list(13, "logs").map(event));
     let reason = events
         .iter()
         .find_map(|it| find(&it.attributes, &["error.kind"]));
+
     let has_failed = span.get(11, "isError").integer() != 0;
     Span {
         span_id: span_id(segment, own).to_vec(),
@@ -146,6 +153,7 @@ fn attributes(span: Node<'_>, layer: i32) -> Vec<KeyValue> {
         QUEUE => vec![("messaging.destination.name", tag(&["mq.topic", "mq.queue"]))],
         _ => Vec::new(),
     };
+
     add(
         &mut attributes,
         "server.address",
@@ -194,15 +202,18 @@ pub(super) fn log(log: Node<'_>, export: &mut Export) {
     if !service.is_empty() {
         export.log_service = Some(service_name(Some(&service)));
     }
+
     let (context, body) = (log.get(6, "traceContext"), log.get(5, "body"));
     let trace = context.get(1, "traceId").text();
     if NO_TRACE.contains(&&*trace) {
         return;
     }
+
     let span = span_id(
         &context.get(2, "traceSegmentId").text(),
         context.get(3, "spanId"),
     );
+
     let texts = [(2, "text"), (3, "json"), (4, "yaml")]
         .map(|(number, name)| body.get(number, name).get(1, name).text());
     let attributes = pairs(log.get(7, "tags"), 1, "data");

@@ -165,6 +165,7 @@ async fn an_endless_stream_is_stored_and_ends_at_shutdown() {
     let bytes = [segment(b"a.1.1"), segment(b"a.1.2")].concat();
     let parts = Vec::from_iter(bytes.chunks(7).map(|it| Ok::<_, String>(it.to_vec())));
     let body = Body::from_stream(stream::iter(parts).chain(stream::pending()));
+
     let close = async {
         while collector.find(Search::default()).await.len() < 2 {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -173,8 +174,10 @@ async fn an_endless_stream_is_stored_and_ends_at_shutdown() {
     };
     let path = "/skywalking.v3.TraceSegmentReportService/collect";
     tokio::join!(collector.post(path, "application/grpc", body), close);
+
     let id = u128::from_be_bytes(crate::traces::ids::trace("a.1.2").unwrap());
     assert_eq!(collector.outline(id).await, ["0 go caf\u{fffd}"]);
+
     let alive = collector.post(
         "/skywalking.v3.ManagementService/keepAlive",
         "application/grpc",
@@ -197,9 +200,11 @@ async fn only_the_log_records_of_recorded_traces_are_kept() {
             json!({})
         );
     }
+
     collector
         .send(&[group("a", &[span([1, 1, 0, 2], "GET", &[])])])
         .await;
+
     let late = [
         record(1, 1, 0, "password=hush"),
         record(2, 1, 0, "not sampled"),
@@ -211,6 +216,7 @@ async fn only_the_log_records_of_recorded_traces_are_kept() {
         collector.outline(1).await,
         ["0 a GET [error again] [error again] [error password=(hidden)]"]
     );
+
     let lost = &collector.trace(1).await.logs[0];
     assert_eq!((&*lost.message, lost.offset_us), ("lost span", 500));
 }
@@ -222,10 +228,12 @@ async fn metrics_get_a_partial_success_with_the_reason() {
     let request = json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]});
     let answer = collector.post_json("/v1/metrics", request).await;
     assert_eq!(answer["partialSuccess"]["rejectedDataPoints"], "3");
+
     let reason = answer["partialSuccess"]["errorMessage"].as_str().unwrap();
     let request = [1, 5, 2, 2, 1]
         .iter()
         .fold(Vec::new(), |inner, field| message(&[(*field, &inner)], &[]));
+
     let path = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export";
     let (_, answer) = collector
         .post(path, "application/grpc", frame(&request).into())
@@ -244,6 +252,7 @@ async fn log_lines_share_the_limits_of_the_file() {
             .send(&[group("a", &[span([trace, 1, 0, 2], "GET", &[])])])
             .await
     };
+
     let lines = |trace: u128, time_ns: u64| {
         let text = || super::Value::StringValue("é".repeat(2000));
         let record = |_| super::LogRecord {
@@ -260,6 +269,7 @@ async fn log_lines_share_the_limits_of_the_file() {
         };
         crate::traces::logs::rows((0..500).map(record).collect(), now_ms())
     };
+
     send_span(1).await;
     for time_ns in 0..9 {
         collector.store.add_logs(lines(2, time_ns)).await.unwrap();
@@ -267,6 +277,7 @@ async fn log_lines_share_the_limits_of_the_file() {
     }
     assert!(collector.find(Search::default()).await.is_empty());
     send_span(2).await;
+
     let trace = collector.trace(2).await;
     assert_eq!(trace.rows[0].logs.len(), 1000);
     assert!(
@@ -274,6 +285,7 @@ async fn log_lines_share_the_limits_of_the_file() {
         "{}",
         trace.logs_omitted
     );
+
     collector.store.expire(now_ms() + 61_000).await.unwrap();
     assert_eq!(
         collector.store.logs(2_u128.to_be_bytes()).await.unwrap(),
@@ -301,11 +313,13 @@ async fn an_odd_value_loses_no_other_span() {
         odd["attributes"] = json!([{"key": "k", "value": "VALUE"}]);
         (odd["kind"], odd["events"], odd["parentSpanId"]) =
             ("SPAN_KIND_SERVER".into(), 3.into(), "?".into());
+
         let spans = [
             span([trace, 1, 0, 2], "good", &[]),
             odd,
             json!({"traceId": "?", "startTimeUnixNano": -1}),
         ];
+
         let request = json!({"resourceSpans": [group("a", &spans)]}).to_string();
         let answer = collector
             .post_json("/v1/traces", request.replace("\"VALUE\"", value))
@@ -315,6 +329,7 @@ async fn an_odd_value_loses_no_other_span() {
             collector.outline(trace.into()).await,
             ["0 a good", "0 a odd"]
         );
+
         let odd = collector
             .store
             .span(u128::from(trace).to_be_bytes(), 2)
@@ -340,11 +355,13 @@ async fn the_parts_of_a_span_are_merged() {
             (format!("{:032x}", 1).into(), format!("{:016x}", 2).into());
         collector.post_json("/api/v2/spans", json!([part])).await;
     }
+
     let found = &collector.store.search(&Search::default(), 0).await.unwrap()[0];
     assert_eq!(
         (&*found.name, found.spans, found.errors, found.duration_us),
         ("get", 1, 1, 5000)
     );
+
     let span = collector.store.span(1_u128.to_be_bytes(), 2).await.unwrap();
     assert_eq!(Vec::from_iter(span.attributes.keys()), ["a", "b", "error"]);
 }
@@ -352,6 +369,7 @@ async fn the_parts_of_a_span_are_merged() {
 #[tokio::test]
 async fn a_wrong_clock_hides_no_trace() {
     const WRONG_MS: i64 = 1_200_000;
+
     let (collector, now) = (Collector::new().await, now_ms());
     let clocks = [
         (0, -WRONG_MS),
@@ -363,6 +381,7 @@ async fn a_wrong_clock_hides_no_trace() {
         (WRONG_MS, WRONG_MS),
         (-WRONG_MS, -WRONG_MS),
     ];
+
     for (trace, (front, back)) in (1_u64..).zip(clocks) {
         for (service, ids, start_ms) in [
             ("back", [trace, 90, 100, 2], back + 5),
@@ -373,6 +392,7 @@ async fn a_wrong_clock_hides_no_trace() {
             span["endTimeUnixNano"] = (start + ids[1].cast_signed() * 1_000_000).into();
             collector.send(&[group(service, &[span])]).await;
         }
+
         let rows = collector.trace(trace.into()).await.rows;
         assert_eq!((rows[0].offset_us, rows[1].offset_us), (0, 5000));
         if front != back {
@@ -382,6 +402,7 @@ async fn a_wrong_clock_hides_no_trace() {
             );
         }
     }
+
     let recent = Search {
         period: Some(Duration::from_secs(600)),
         ..Search::default()
@@ -405,6 +426,7 @@ async fn a_large_span_keeps_what_people_search_for_and_says_what_was_cut() {
     let keys = Vec::from_iter((0..200).map(|key| key.to_string()));
     let mut pairs = Vec::from_iter(keys.iter().map(|key| (&**key, &*long)));
     pairs.extend([("order.id", "42"), ("url.full", &*long)]);
+
     let mut large = span([1, 1, 0, 2], "GET", &pairs);
     let event =
         |name: &str, text: &str| json!({"name": name, "attributes": attributes(&[("text", text)])});
@@ -417,6 +439,7 @@ async fn a_large_span_keeps_what_people_search_for_and_says_what_was_cut() {
     .into();
     large["droppedLinksCount"] = 3.into();
     collector.send(&[group("a", &[large])]).await;
+
     let span = collector.store.span(1_u128.to_be_bytes(), 1).await.unwrap();
     let count = |what: &str| {
         span.attributes[&format!("otel.dropped_{what}_count")]
@@ -425,6 +448,7 @@ async fn a_large_span_keeps_what_people_search_for_and_says_what_was_cut() {
     };
     assert_eq!(span.attributes["order.id"], "42");
     assert!(span.attributes["url.full"].contains("bytes cut"));
+
     // Four attributes say what was cut.
     assert_eq!(
         (
@@ -442,11 +466,13 @@ async fn a_log_record_without_a_service_has_that_of_the_record_before() {
     let collector = Collector::new().await;
     let segment = json!({"traceId": "a.1.1", "traceSegmentId": "s", "service": "shop", "spans": [{"startTime": 1000, "endTime": 1001}]});
     collector.post_json("/v3/segment", segment).await;
+
     let record = |service: &[u8], trace: &[u8], text: &[u8]| {
         let body = message(&[(2, &message(&[(1, text)], &[]))], &[]);
         let context = message(&[(1, trace), (2, b"s")], &[]);
         frame(&message(&[(2, service), (5, &body), (6, &context)], &[]))
     };
+
     // The first record is not kept, and is large enough to end its group.
     let records = [
         record(b"shop", b"N/A", &vec![b'x'; 1 << 20]),
@@ -457,11 +483,13 @@ async fn a_log_record_without_a_service_has_that_of_the_record_before() {
     let body = Body::from_stream(stream::iter(records.map(Ok::<_, String>)));
     let path = "/skywalking.v3.LogReportService/collect";
     collector.post(path, "application/grpc", body).await;
+
     let trace = collector
         .trace(u128::from_be_bytes(
             crate::traces::ids::trace("a.1.1").unwrap(),
         ))
         .await;
+
     let mut lines = Vec::from_iter(
         trace.rows[0]
             .logs
@@ -483,9 +511,11 @@ async fn zipkin_spans_can_be_protobuf() {
         &[(4, 1), (7, 100)],
     );
     prost::encoding::fixed64::encode(6, &1_000_000, &mut span);
+
     let list = message(&[(1, &span)], &[]);
     let response = collector.post("/api/v2/spans", "application/x-protobuf", list.into());
     assert_eq!(response.await.0, 202);
+
     let row = &collector.trace(7).await.rows[0];
     assert_eq!(
         (

@@ -41,18 +41,21 @@ fn span(span: Node<'_>) -> Span {
     {
         parent_span_id = std::mem::replace(&mut span_id, shared_id(id).to_be_bytes().to_vec());
     }
+
     let tags = tags(span);
     // Any value of the tag `error` is a failure, even an empty one.
     let error = tags
         .iter()
         .find(|(key, _)| key == "error")
         .map(|(_, text)| text.clone());
+
     let mut attributes = Vec::from_iter(
         tags.into_iter()
             .map(|(key, text)| pair(key, Some(Value::StringValue(text)))),
     );
     let has_failed = error.as_ref().is_some_and(|text| text != "false")
         || find(&attributes, &["otel.status_code"]) == Some("ERROR");
+
     let remote = span.get(9, "remoteEndpoint");
     add(
         &mut attributes,
@@ -60,11 +63,13 @@ fn span(span: Node<'_>) -> Span {
         remote.get(1, "serviceName").text(),
     );
     add(&mut attributes, "network.peer.address", address(remote));
+
     let event = |annotation: Node<'_>| Event {
         time_unix_nano: annotation.get(1, "timestamp").nanos(MICROSECOND),
         name: annotation.get(2, "value").text(),
         ..Event::default()
     };
+
     let events = Vec::from_iter(span.list(10, "annotations").map(event));
     let start = match span.get(6, "timestamp").nanos(MICROSECOND) {
         // Without any time, it is a part that has only tags.
@@ -74,6 +79,7 @@ fn span(span: Node<'_>) -> Span {
         ),
         start => start,
     };
+
     Span {
         trace_id: trace_id(span.get(1, "traceId")),
         span_id,

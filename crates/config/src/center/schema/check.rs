@@ -122,6 +122,7 @@ impl Rule {
                 message,
             });
         };
+
         match (self, value) {
             (Self::Never, _) => report(
                 "additionalProperties",
@@ -168,6 +169,7 @@ impl Rule {
                     }
                     _ => value == wanted,
                 };
+
                 if !values.iter().any(matches) {
                     report(
                         rule,

@@ -95,6 +95,7 @@ impl Schema {
                 return Err(invalid_schema(path, "must be a map or a boolean"));
             }
         };
+
         let mut rules = Vec::new();
         for (keyword, argument) in keywords {
             let path = tree::join(path, keyword);
@@ -139,6 +140,7 @@ fn parse_rule(
             .ok_or_else(|| wrong("must be a non-negative integer"));
         length.map(|length| Rule::Length(name, length))
     };
+
     let number = |name| {
         let number = argument.as_f64().ok_or_else(|| wrong("must be a number"));
         number.map(|number| Rule::Number(name, number))

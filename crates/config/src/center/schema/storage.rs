@@ -37,6 +37,7 @@ impl ConfigCenter {
             return Ok(());
         };
         check_limit("bytes in a schema", bytes.len(), SCHEMA_BYTES_MAX)?;
+
         // If a keyword occurs twice, `Schema::parse` uses only the last one.
         Format::Json.parse_new("schema", bytes)?;
         let schema = Schema::parse(bytes)?;
@@ -47,6 +48,7 @@ impl ConfigCenter {
                 let content = format.parse(name.doc(), &content.value)?;
                 schema.check_document(name.doc(), format, &content)?;
             }
+
             let txn = TxnRequest {
                 compare: vec![unchanged(name, KeyKind::Document, &stored.content)],
                 success: vec![request::put(key.clone(), bytes.to_vec()).op()],
@@ -56,6 +58,7 @@ impl ConfigCenter {
                 return Ok(());
             }
         }
+
         let (stored, _) = self.read(name).await?;
         Err(conflict(name, &stored))
     }

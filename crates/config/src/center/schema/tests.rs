@@ -104,6 +104,7 @@ fn every_violation_has_its_path_and_rule() {
             "const",
         ),
     ];
+
     for (tree, path, rule) in cases {
         let found = violations(&tree, Coercion::None);
         assert!(
@@ -165,9 +166,11 @@ fn a_schema_can_begin_with_a_byte_order_mark_and_be_for_any_document() {
         let content = format.parse("x", text.as_bytes())?;
         schema.check_document("x", format, &content)
     };
+
     let object = "\u{feff}{\"type\":\"object\",\"required\":[\"a\"]}";
     assert_eq!(check(object, Format::Yaml, "a: 1\n---\na: 2"), Ok(()));
     assert_eq!(check(r#"{"type":"array"}"#, Format::Json, "[1]"), Ok(()));
+
     for (schema, format, text) in [
         (object, Format::Yaml, "a: 1\n---\nb: 2"),
         (object, Format::Json, "[1]"),

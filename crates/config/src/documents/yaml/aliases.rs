@@ -25,6 +25,7 @@ pub(super) fn check(text: &str) -> Result<(), ParseError> {
     if !text.contains('*') {
         return Ok(());
     }
+
     // Without aliases, each value needs at least one byte of the text.
     let left = Cell::new(Some(EXPANSION_BYTES_MAX + VALUE_BYTES * text.len()));
     let digits = text.split(|c: char| !c.is_ascii_digit()).map(str::len);
@@ -32,6 +33,7 @@ pub(super) fn check(text: &str) -> Result<(), ParseError> {
         left: &left,
         number_bytes: digits.max().unwrap_or_default(),
     };
+
     let mut documents = serde_yaml_ng::Deserializer::from_str(text);
     match documents.find_map(|document| budget.deserialize(document).err()) {
         Some(_) if left.get().is_none() => Err((0, 0, TOO_LARGE)),

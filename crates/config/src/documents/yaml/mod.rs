@@ -39,12 +39,14 @@ pub(super) fn parse(text: &str) -> Result<Content, ParseError> {
             return read::read(&rewritten);
         }
     }
+
     if may_be_misread(text)
         && let Ok(rewritten) = rewrite::rewrite(text)
         && let Ok(content) = read::read(&rewritten)
     {
         return Ok(content);
     }
+
     match read::read(text) {
         Err((_, _, NOT_YAML | INVALID_MERGE)) => read::read(&rewrite::rewrite(text)?),
         read => read,

@@ -103,9 +103,11 @@ impl<'de> Visitor<'de> for NodeReader {
         if self.key_depth > KEY_DEPTH_MAX {
             return Err(Error::custom(TOO_DEEP));
         }
+
         let keys = Self {
             key_depth: self.key_depth + 1,
         };
+
         let (mut entries, mut known) = (Map::new(), BTreeSet::new());
         while let Some((key, Node { value, .. })) = map.next_entry_seed(keys, self)? {
             if key.tag.is_none() && key.value == "<<" {

@@ -17,6 +17,7 @@ pub(super) fn read(text: &str) -> Result<Content, ParseError> {
         let node = NodeReader::default().deserialize(document);
         values.push(node.map_err(|error| explain(text, &error))?.value);
     }
+
     values.retain(|value| !value.is_null());
     Ok(match values.len() {
         0 | 1 => Content::of(values.pop().unwrap_or_default()),
@@ -46,6 +47,7 @@ fn explain(text: &str, error: &serde_yaml_ng::Error) -> ParseError {
             .map_or((line, column), position);
         return (line, column, DUPLICATE_KEY);
     }
+
     let reason = match message {
         message if message.contains("repetition limit") => "too many repeated aliases",
         message if message.contains("recursion limit") || message.contains(TOO_DEEP) => TOO_DEEP,

@@ -34,9 +34,11 @@ pub(super) fn rewrite(text: &str) -> Result<String, ParseError> {
             flow.push_str(&"\n".repeat(next_line - line));
             line = next_line;
         }
+
         if event.is_node() {
             begin_node(&mut flow, &event, open.last().copied());
         }
+
         match &event {
             Event::DocumentStart { .. } => flow.push_str("---"),
             Event::SequenceStart { .. } => {
@@ -74,6 +76,7 @@ pub(super) fn rewrite(text: &str) -> Result<String, ParseError> {
             }
             _ => {}
         }
+
         if open.len() > DEPTH_MAX {
             return Err((span.start.line(), span.start.col() + 1, TOO_DEEP));
         }
@@ -90,6 +93,7 @@ fn begin_node(flow: &mut String, node: &Event<'_>, next: Option<Next>) {
     if let Some(id) = node.anchor_id() {
         flow.push_str(&format!(" &{id}"));
     }
+
     let tag = node.tag().and_then(|tag| tag.core_suffix());
     match (node, tag) {
         // With a tag, the string is no merge key.

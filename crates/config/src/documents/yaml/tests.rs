@@ -73,6 +73,7 @@ fn aliases_are_limited_by_the_size_of_their_values() {
         |anchored: &str, times| format!("a: &a {anchored}\nb: [{}]", "*a,".repeat(times));
     let list = format!("[{}]", "h,".repeat(2000));
     assert_eq!(value(&repeated(&list, 50))["b"][49][1999], "h");
+
     let digits = format!("0.{}", "1".repeat(50_000));
     for anchored in [
         list.clone(),

@@ -32,6 +32,7 @@ impl LimitSettings {
         } else {
             local_hash
         };
+
         match &self.by {
             LimitBy::Address => by_address(request, hash),
             LimitBy::User => match request.extensions().get::<Identity>() {

@@ -49,12 +49,14 @@ impl RateLimit {
             let labels = [policy, &name, result];
             metrics.limits.with_label_values(&labels)
         };
+
         let interval = settings.rate.interval();
         let shared = settings.is_shared.then(|| {
             let gateways = metrics.gateways.with_label_values(&[policy, &name]);
             let name = format!("{policy}: {}", settings.shared_name());
             Arc::new(SharedLimit::new(name, interval, gateways))
         });
+
         Self {
             limiter: RateLimiter::new(settings.burst, interval),
             shared,
@@ -82,6 +84,7 @@ impl RateLimit {
             remaining,
             reset,
         };
+
         let share = self.shared.as_ref();
         let share = share.map_or(1.0, |shared| shared.count(client));
         match self.limiter.check(&client) {

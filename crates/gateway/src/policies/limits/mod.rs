@@ -94,9 +94,11 @@ async fn check_in_redis(
     for (limit, client) in local {
         check.count(limit, client);
     }
+
     if check.exceeded.is_some() {
         return check.finish();
     }
+
     let mut shared_quota = None;
     match redis.check(&shared).await {
         Some(Ok(quota)) => shared_quota = Some(quota),
@@ -108,6 +110,7 @@ async fn check_in_redis(
             }
         }
     }
+
     let quotas = check.finish()?.into_iter().chain(shared_quota);
     Ok(quotas.min_by_key(|quota| quota.remaining))
 }
@@ -201,6 +204,7 @@ mod tests {
             result.map(|quota| quota.unwrap().remaining)
         };
         assert_eq!(remaining(&ann), Ok(0));
+
         // Refused requests do not use up the limit of the route.
         for _ in 0..5 {
             let wait = remaining(&ann).unwrap_err();
@@ -208,6 +212,7 @@ mod tests {
         }
         assert_eq!(remaining(&bob), Ok(0));
         assert_eq!(remaining(&request("192.0.2.3:1", "")), Ok(0));
+
         let wait = remaining(&request("192.0.2.4:1", "")).unwrap_err();
         assert!(wait <= Duration::from_secs(36), "{wait:?}");
     }

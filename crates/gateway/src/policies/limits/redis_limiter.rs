@@ -95,6 +95,7 @@ impl RedisLimiter {
             let name = limit.shared()?.name();
             Some(format!("{}{name}/{client:016x}", self.prefix))
         });
+
         let arguments = limits.iter().flat_map(|(limit, _)| {
             let settings = limit.settings();
             let interval = micros(settings.rate.interval());

@@ -88,11 +88,13 @@ impl Pool {
             if state.queue.len() >= state.queue_max(start) {
                 return Err(NoWorker::QueueFull);
             }
+
             let (sender, turn) = oneshot::channel();
             let id = state.queue.push(sender, start);
             self.update_length(&state);
             (id, turn)
         };
+
         let _waiting = QueueGuard { pool: self, id };
         let turn = timeout(WAIT_MAX, turn).await;
         self.queue_seconds.observe(start.elapsed().as_secs_f64());
@@ -145,6 +147,7 @@ impl Pool {
             self.update_length(&state);
             next
         };
+
         if let Some(next) = next {
             // If that request has ended in the meantime, the worker is dropped, which starts
             // another request.
@@ -252,10 +255,12 @@ mod tests {
         let first = pool.worker().await.unwrap();
         let mut second = pin!(pool.worker());
         assert!(poll!(second.as_mut()).is_pending());
+
         pool.set(PoolSettings {
             workers: 2,
             queue: 0,
         });
+
         let second = second.await.unwrap();
         pool.set(PoolSettings {
             workers: 1,

@@ -193,14 +193,17 @@ mod tests {
             {"path": "/metrics", "limits": ["1/s"]},
             {"path": "/healthz"},
         ]}));
+
         let settings = settings.await.unwrap();
         let keys: Vec<_> = settings
             .warnings()
             .into_iter()
             .map(|(key, _)| key)
             .collect();
+
         let expected = ["paths.3.path", "paths.3.methods", "paths.4.path", "paths.0"];
         assert_eq!(keys, expected);
+
         let names: Vec<_> = settings.paths.iter().map(PathPolicy::name).collect();
         assert_eq!(names[..2], ["/users/{id}", "/ping"]);
     }

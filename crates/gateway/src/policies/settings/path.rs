@@ -121,6 +121,7 @@ impl<'de> Deserialize<'de> for PathPolicy {
         let Some(pattern) = pattern.filter(|_| fields.path.starts_with('/')) else {
             return Err(invalid("a path such as /users/{id} or /files/{*rest}"));
         };
+
         let pool = fields.pool().map_err(invalid::<D::Error>)?;
         let invalid_method =
             || invalid::<D::Error>("HTTP methods such as GET, which includes HEAD");
@@ -130,10 +131,12 @@ impl<'de> Deserialize<'de> for PathPolicy {
         if methods.contains(&Method::HEAD) {
             return Err(invalid_method());
         }
+
         let refuses_requests = pool.is_some() || !fields.limits.is_empty();
         if refuses_requests && RESERVED_PATHS.contains(&pattern.as_str()) {
             check.warn("path", "this path is always served: remove its policy");
         }
+
         Ok(Self {
             path: fields.path,
             methods,

@@ -119,6 +119,7 @@ fn group_with_quota(root: &Path, line: &str) -> Option<Source> {
     let (controllers, path) = (fields.next()?, fields.next()?.trim_start_matches('/'));
     let mount = root.join("sys/fs/cgroup");
     let is_v1 = controllers.split(',').any(|name| name == "cpu");
+
     // The path and its parents up to the root are tried. In a container, the path can be that of the
     // host, while the container's group is mounted as the root.
     let mut groups = Path::new(path).ancestors();

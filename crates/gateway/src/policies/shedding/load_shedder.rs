@@ -157,6 +157,7 @@ impl Load {
         if !is_overloaded && !is_cooling_off {
             return true;
         }
+
         let in_flight = match is_critical {
             true => self.critical_in_flight,
             false => self.in_flight,

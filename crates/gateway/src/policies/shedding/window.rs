@@ -96,6 +96,7 @@ mod tests {
                     0 => rng.random_range(0..15_000),
                     _ => rng.random_range(0..50),
                 };
+
                 for _ in 0..rng.random_range(0..20) {
                     // Multiples of a quarter are exact in both calculations.
                     let took: u32 = rng.random_range(0..4000);
@@ -103,6 +104,7 @@ mod tests {
                     let took = Duration::from_micros(u64::from(took) * 250);
                     window.record(Duration::from_millis(now), took);
                 }
+
                 let found = window.in_flight_max(Duration::from_millis(now));
                 assert_eq!(found, reference(&requests, now), "seed {seed}, step {step}");
             }

@@ -46,6 +46,7 @@ pub(super) fn describe(
         if !METHODS.contains(&method.as_str()) {
             continue;
         }
+
         let (path, fields) = route.rule.path.wildcards();
         let names: &Vec<String> = names_by_path.entry(path.clone()).or_insert_with(|| {
             let name = |(field, number): (&Option<&str>, usize)| {
@@ -56,6 +57,7 @@ pub(super) fn describe(
         let path = names.iter().fold(path, |path, name| {
             path.replacen("{}", &format!("{{{name}}}"), 1)
         });
+
         let mut parameters = Vec::new();
         for (name, field) in names.iter().zip(fields) {
             let field = field.and_then(|field| resolve(&route.method.input(), field));
@@ -67,17 +69,20 @@ pub(super) fn describe(
                 }),
             });
         }
+
         let access = access_of(&path, has_authentication);
         let mut errors = [JSON_ERRORS, QUERY_ERRORS, SERVICE_ERRORS].concat();
         if route.binding.accepts_idempotency_key {
             errors.push(&IDEMPOTENCY_KEY_REUSED);
         }
+
         let mut operation = operation(
             route,
             parameters,
             error_responses(&errors, &access),
             schemas,
         );
+
         let name = route.method.full_name().replace('.', "_");
         let number = bindings
             .entry(name.clone())
@@ -87,6 +92,7 @@ pub(super) fn describe(
             1 => name.into(),
             _ => format!("{name}_{number}").into(),
         };
+
         let operations = paths.entry(path).or_default();
         operations
             .entry(method)
@@ -117,6 +123,7 @@ fn operation(
                     .chain([outer])
                     .all(|outer| path.next() == Some(outer))
             };
+
             if !bound.iter().any(is_bound) {
                 let names: Vec<_> = parents
                     .iter()
@@ -127,17 +134,20 @@ fn operation(
             }
         }
     }
+
     if route.binding.accepts_idempotency_key {
         let mut key = described_parameter(&IDEMPOTENCY_KEY);
         key["required"] = route.binding.requires_idempotency_key.into();
         parameters.push(key);
     }
+
     let (status, success) = success(route, schemas);
     responses.insert(status.to_string(), success);
     responses.insert(
         "default".to_owned(),
         described_error("an error of the service"),
     );
+
     let about = comment(&method.parent_file(), method.path());
     let (summary, details) = about.split_once("\n\n").unwrap_or((&about, ""));
     let summary = if summary.is_empty() {
@@ -151,6 +161,7 @@ fn operation(
         "parameters": parameters,
         "responses": responses
     });
+
     if !body.is_empty() && !method.is_client_streaming() {
         let schema = match find(&input, body) {
             Some(field) => schemas.field(&field),
@@ -220,6 +231,7 @@ fn success(route: &AnnotatedRoute, schemas: &mut Schemas) -> (u16, Value) {
         let _references = [schemas.message(&input), schemas.message(&output)];
         return (101, json!({ "description": about }));
     }
+
     let field = find(&output, &route.rule.bodies.response);
     let data = match &field {
         Some(field) if field.supports_presence() => {
@@ -228,6 +240,7 @@ fn success(route: &AnnotatedRoute, schemas: &mut Schemas) -> (u16, Value) {
         Some(field) => schemas.field(field),
         None => schemas.message(&output),
     };
+
     let status = route.binding.status.as_u16();
     let body = json!({"schema": envelope(status, data)});
     let (about, content) = if route.binding.returns_http_body {

@@ -103,6 +103,7 @@ pub(super) fn document(groups: &[Group], annotated: &AnnotatedRoutes) -> Value {
             operation(route, has_authentication(groups)),
         );
     }
+
     let mut schemas = Schemas::default();
     annotated::describe(
         annotated,
@@ -110,6 +111,7 @@ pub(super) fn document(groups: &[Group], annotated: &AnnotatedRoutes) -> Value {
         &mut paths,
         &mut schemas,
     );
+
     let mut schemas = schemas.finish();
     schemas.insert("Error".to_owned(), error());
     let mut components = json!({
@@ -120,6 +122,7 @@ pub(super) fn document(groups: &[Group], annotated: &AnnotatedRoutes) -> Value {
         let token = json!({"type": "http", "scheme": "bearer", "bearerFormat": "JWT"});
         components["securitySchemes"] = json!({ "token": token });
     }
+
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -197,6 +200,7 @@ fn responses(route: &DocumentedRoute, access: &Access) -> Value {
     if let Some(Content::Json(_)) = route.body {
         errors.extend(JSON_ERRORS);
     }
+
     let has_query = route
         .parameters
         .iter()
@@ -204,15 +208,18 @@ fn responses(route: &DocumentedRoute, access: &Access) -> Value {
     if has_query || matches!(route.body, Some(Content::Form(_))) {
         errors.extend(QUERY_ERRORS);
     }
+
     match route.group {
         Group::Users => errors.extend(SERVICE_ERRORS),
         Group::Config | Group::Nacos | Group::Jobs => errors.extend(STORE_ERRORS),
         Group::Process | Group::Documentation | Group::Chat | Group::Login => {}
     }
+
     if route.accepts_idempotency_key() {
         errors.extend(IDEMPOTENCY_ERRORS);
     }
     errors.extend(route.errors);
+
     let mut responses = error_responses(&errors, access);
     for documented in route.responses {
         let mut response = response(documented);
@@ -235,6 +242,7 @@ pub(super) fn error_responses(
         errors.extend(TOKEN_ERRORS);
     }
     errors.extend(more);
+
     let common = by_status(COMMON_ERRORS);
     let mut responses: BTreeMap<String, Value> = BTreeMap::new();
     for (status, reasons) in by_status(&errors) {
@@ -358,6 +366,7 @@ mod tests {
             assert!(in_path.eq(described.iter()), "{}", route.path);
             assert!(!route.responses.is_empty(), "{}", route.path);
         }
+
         let count = ids.len();
         ids.sort_unstable();
         ids.dedup();

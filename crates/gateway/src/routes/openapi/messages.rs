@@ -57,6 +57,7 @@ impl Schemas {
             Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => with_format("string", "int64"),
             Kind::Uint64 | Kind::Fixed64 => with_format("string", "uint64"),
         };
+
         match field.is_list() {
             true => list_of(value),
             false => value,

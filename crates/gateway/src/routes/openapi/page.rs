@@ -43,6 +43,7 @@ pub(crate) fn router_of(groups: Vec<Group>, annotated: Arc<ArcSwap<AnnotatedRout
         let json = [(header::CONTENT_TYPE, "application/json")];
         (json, Bytes::clone(&document))
     };
+
     Router::new()
         .route(OPENAPI.path, OPENAPI.to(openapi))
         .route(

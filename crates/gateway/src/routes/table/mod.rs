@@ -136,6 +136,7 @@ mod tests {
                 None
             );
         }
+
         let refused = std::panic::catch_unwind(|| {
             let handler = async || "";
             let both: Router = Router::new()

@@ -27,6 +27,7 @@ pub(super) fn body(mut file: File, range: Range<u64>, compresses: bool) -> io::R
         return Ok(bytes.into());
     }
     file.seek(SeekFrom::Start(range.start))?;
+
     let source = ExactReader(file.take(length));
     if compresses {
         return Ok(streamed(Box::new(GzEncoder::new(
@@ -34,6 +35,7 @@ pub(super) fn body(mut file: File, range: Range<u64>, compresses: bool) -> io::R
             Compression::fast(),
         ))));
     }
+
     Ok(Body::new(CountedBody {
         body: streamed(Box::new(source)),
         left: length,

@@ -117,6 +117,7 @@ mod tests {
             fs::create_dir_all(at(file).parent().unwrap()).unwrap();
             fs::write(at(file), file).unwrap();
         }
+
         for (link, target) in [
             ("www/current", "v1"),
             ("www/out", ".."),
@@ -129,6 +130,7 @@ mod tests {
         ] {
             symlink(target, at(link)).unwrap();
         }
+
         let allowed = [at("www")];
         for opener in [open, open_with_links] {
             let opens = |folder: &str, path: &str| {
@@ -145,6 +147,7 @@ mod tests {
                     assert!(!opens(folder, path), "{folder} {path}");
                 }
             }
+
             for (folder, path) in [
                 ("www/out", "/key"),
                 ("www/..", "/key"),

@@ -52,11 +52,13 @@ impl Folder {
         if !is_allowed(&self.path, allowed) {
             return Err(Error::of(&FOLDER_NOT_ALLOWED));
         }
+
         let rewritten = route
             .rewrite
             .as_ref()
             .map(|rewrite| rewrite.apply(&route.path.parameters(uri.path())));
         let path = rewritten.as_deref().unwrap_or(uri.path());
+
         let mut found = Err(ErrorKind::NotFound.into());
         if let Some(name) = relative_path(path) {
             match self.open(allowed, &name) {
@@ -74,6 +76,7 @@ impl Folder {
                 opened => found = opened,
             }
         }
+
         if let Some(fallback) = &self.fallback
             && found.as_ref().is_err_and(is_missing)
             && !confinement::has_hidden_name(path)
@@ -83,6 +86,7 @@ impl Folder {
                 io::Error::other(format!("the fallback {}: {error}", fallback.display()))
             });
         }
+
         let compression = route
             .forwarding
             .compress_responses

@@ -43,6 +43,7 @@ impl OpenFile {
         let compresses =
             can_compress && has_body && !asked.contains_key(header::RANGE) && accepts_gzip(asked);
         let validators = Validators::of(&self.metadata, compresses);
+
         let mut headers = HeaderMap::with_capacity(8);
         headers.typed_insert(validators.tag.clone());
         headers.typed_insert(LastModified::from(validators.modified));
@@ -52,6 +53,7 @@ impl OpenFile {
         if let Some(status) = validators.failed_condition(asked) {
             return Ok(response(status, headers, Body::empty()));
         }
+
         let (status, range) = match validators.range(asked, size) {
             None => (StatusCode::OK, 0..size),
             Some(range) if range.is_empty() => {
@@ -69,6 +71,7 @@ impl OpenFile {
                 (StatusCode::PARTIAL_CONTENT, range)
             }
         };
+
         headers.insert(
             header::CONTENT_TYPE,
             HeaderValue::from_static(self.media_type),
@@ -79,6 +82,7 @@ impl OpenFile {
             headers.insert(header::ACCEPT_RANGES, HeaderValue::from_static("bytes"));
             headers.insert(header::CONTENT_LENGTH, (range.end - range.start).into());
         }
+
         let body = match has_body {
             true => body(self.file, range, compresses)?,
             false => Body::empty(),
@@ -125,6 +129,7 @@ impl Validators {
                 .typed_get::<IfUnmodifiedSince>()
                 .is_none_or(|time| time.precondition_passes(self.modified)),
         };
+
         let is_cached = match asked.typed_get::<IfNoneMatch>() {
             Some(tags) => !tags.precondition_passes(&self.tag),
             // As in nginx, the time must be equal, because a rollback brings back older files.

@@ -47,6 +47,7 @@ pub(super) fn for_service(
     if request.body().is_end_stream() {
         return Ok(None);
     }
+
     let is_chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
     let body = request.body_mut();
     let length = body.size_hint().exact().filter(|_| !is_chunked);
@@ -55,17 +56,20 @@ pub(super) fn for_service(
         let arrived = body.frame().now_or_never().flatten();
         first = arrived.transpose().map_err(body_error)?;
     }
+
     if body.is_end_stream()
         && let Some(data) = first.as_mut().and_then(Frame::data_mut)
     {
         *body = Body::from(mem::take(data));
         return Ok(None);
     }
+
     let upload = Arc::new(Upload {
         failure: OnceLock::new(),
         timeout,
         progress: Mutex::new(Instant::now()),
     });
+
     *body = Body::new(ForwardedBody {
         first,
         // The default is an empty body.
@@ -84,6 +88,7 @@ pub(super) fn read_if_arrived(body: &mut Body) -> bool {
     if length.is_none_or(|bytes| bytes > SHORT_RESPONSE_BYTES_MAX) {
         return false;
     }
+
     let Some(mut first) = body.frame().now_or_never().flatten() else {
         return body.is_end_stream();
     };
@@ -93,6 +98,7 @@ pub(super) fn read_if_arrived(body: &mut Body) -> bool {
         *body = Body::from(mem::take(data));
         return true;
     }
+
     let frames = stream::iter([first]).chain(BodyStream::new(mem::take(body)));
     *body = Body::new(StreamBody::new(frames));
     false
@@ -187,6 +193,7 @@ impl http_body::Body for ForwardedBody {
             Some(Err(error)) => return Poll::Ready(Some(Err(self.fail(error)))),
             None => None,
         };
+
         // The HTTP client does not poll a body again after its trailers, or once `is_end_stream`
         // returns true.
         let has_ended = frame.as_ref().is_none_or(Frame::is_trailers) || self.is_end_stream();

@@ -88,6 +88,7 @@ impl http_body::Body for WatchedBody {
             departure,
             silence,
         } = &mut *self;
+
         let mut polled = Pin::new(body).poll_frame(cx);
         if polled.is_pending() {
             let waiting = silence.get_or_insert_with(|| {

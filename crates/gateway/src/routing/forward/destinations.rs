@@ -49,6 +49,7 @@ impl Destinations {
         let mut names: Vec<&ServiceName> = services.iter().map(|entry| &entry.name).collect();
         names.sort();
         names.dedup();
+
         let destination = |name: &ServiceName| {
             let entries = services.iter().filter(|entry| entry.name == *name);
             let groups: Vec<_> = entries
@@ -96,6 +97,7 @@ impl Destinations {
             else {
                 return Err(last_error.unwrap_or_else(|| Error::of(&NO_INSTANCE)));
             };
+
             let mut request = Request::from_parts(head.clone(), Body::new(body));
             let client = destination.prepare(&mut request);
             match client.send(&mut request, protocol, deadline).await {

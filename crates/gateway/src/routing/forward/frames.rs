@@ -16,6 +16,7 @@ impl Frames {
             let Some((next, rest)) = bytes[skipped as usize..].split_first() else {
                 return;
             };
+
             bytes = rest;
             self.header.push(*next);
             self.payload_left = match self.header[..] {
@@ -55,6 +56,7 @@ mod tests {
             (&[0x82, 126, 1, 0], 256),
             (&[0x82, 127, 0, 0, 0, 0, 0, 1, 0, 0], 65536),
         ];
+
         for (header, length) in headers {
             let frame = [header, &vec![127; length]].concat();
             for cut in [1, frame.len() / 2, frame.len() - 1] {

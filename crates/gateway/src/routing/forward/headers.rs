@@ -58,6 +58,7 @@ pub(super) fn for_service(
         Some(OverTls) => "https",
         None => "http",
     };
+
     // HTTP/2 has the host in the URI.
     let authority = request.uri().authority();
     let authority = authority.and_then(|host| HeaderValue::from_str(host.as_str()).ok());
@@ -65,6 +66,7 @@ pub(super) fn for_service(
     let headers = request.headers_mut();
     // The HTTP client sets `host` if it is missing.
     let host = authority.or(headers.remove(header::HOST));
+
     found.removed.remove_from(headers);
     if found.has_proxy_headers && !is_trusted {
         remove_named(headers, is_proxy_header);
@@ -74,6 +76,7 @@ pub(super) fn for_service(
     {
         headers.insert(header::HOST, host.clone());
     }
+
     set_forwarded(headers, peer, scheme, host, prefix);
     if let Some(identity) = identity {
         identity.set_headers(headers);
@@ -81,6 +84,7 @@ pub(super) fn for_service(
     if found.cookies > 1 {
         join_values(headers, &header::COOKIE, b"; ");
     }
+
     inject_context(headers, found.has_language, forwarding.default_language);
     if found.accepts_trailers || protocol == Protocol::Grpc {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
@@ -201,12 +205,14 @@ impl Removed {
         if self.keep_alive {
             headers.remove(KEEP_ALIVE);
         }
+
         if self.te {
             headers.remove(header::TE);
         }
         if self.transfer_encoding {
             headers.remove(header::TRANSFER_ENCODING);
         }
+
         for name in &self.others {
             headers.remove(name);
         }
@@ -277,11 +283,13 @@ fn set_forwarded(
     {
         join_values(headers, &FORWARDED_FOR, b", ");
     }
+
     let proto = headers.entry(FORWARDED_PROTO);
     proto.or_insert_with(|| HeaderValue::from_static(scheme));
     if let Some(host) = host {
         headers.entry(FORWARDED_HOST).or_insert(host);
     }
+
     if let Some(prefix) = prefix
         && let Some(outer) = headers.insert(FORWARDED_PREFIX, prefix.clone())
     {
@@ -363,6 +371,7 @@ mod tests {
                 ("x-other", "1"),
             ],
         );
+
         for name in [
             "host",
             "connection",
@@ -373,6 +382,7 @@ mod tests {
         ] {
             assert!(!headers.contains_key(name), "{name}");
         }
+
         assert_eq!(headers["accept-language"], "fr");
         assert_eq!(headers["x-other"], "1");
         assert_eq!(headers["x-forwarded-host"], "shop.example.com");
@@ -406,12 +416,15 @@ mod tests {
             ("x-forwarded-proto", "https"),
             ("x-real-ip", "1.2.3.4"),
         ];
+
         let headers = sent("203.0.113.7:1", &received);
         assert_eq!(headers["x-forwarded-for"], "203.0.113.7");
         assert_eq!(headers["x-forwarded-proto"], "http");
+
         for name in ["x-user-id", "x_user_id", "x-real-ip"] {
             assert!(!headers.contains_key(name), "{name}");
         }
+
         // A peer in a private network counts as a proxy, which can set the address.
         let headers = sent("10.0.0.2:1", &received);
         assert_eq!(headers["x-forwarded-for"], "1.2.3.4, 10.0.0.2");

@@ -66,10 +66,12 @@ impl Mirror {
                 (body, Some(BodyCopy::new(sender)))
             }
         };
+
         let mut copied = Request::new(body);
         *copied.method_mut() = request.method().clone();
         *copied.uri_mut() = request.uri().clone();
         *copied.headers_mut() = request.headers().clone();
+
         let (upstream, closing) = (self.upstream.clone(), self.closing.clone());
         spawn(async move {
             let _permit = permit;
@@ -80,6 +82,7 @@ impl Mirror {
                 while let Some(Ok(_unread)) = body.frame().await {}
                 Ok::<_, catena_middleware::Error>(())
             };
+
             tokio::select! {
                 result = timeout(TIMEOUT, exchange) => {
                     if let Ok(Err(error)) = result {

@@ -19,17 +19,20 @@ pub(super) fn for_service(
     if route.rewrite.is_none() && route.base_path.is_empty() {
         return Ok(None);
     }
+
     let uri = request.uri();
     let mut target = match &route.rewrite {
         Some(rewrite) => rewrite.apply(&route.path.parameters(uri.path())),
         None => uri.path().to_owned(),
     };
     target.insert_str(0, &route.base_path);
+
     let prefix = removed_prefix(uri.path(), &target);
     let prefix = prefix.and_then(|prefix| HeaderValue::from_bytes(prefix.as_bytes()).ok());
     if let Some(query) = uri.query() {
         target.extend(["?", query]);
     }
+
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(PathAndQuery::try_from(target).map_err(Error::internal)?);
     *request.uri_mut() = Uri::from_parts(parts).map_err(Error::internal)?;

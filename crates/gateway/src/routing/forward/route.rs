@@ -56,6 +56,7 @@ impl Route {
                 Destinations::default()
             }
         };
+
         let mirror = settings.mirror.clone();
         let mirror = mirror.map(|name| upstream(Address::Service(name)));
         Self {
@@ -127,6 +128,7 @@ impl Route {
                 changes.apply_to_request(request.headers_mut());
             }
         };
+
         match &settings.target {
             Target::Folder(folder) => return folder.respond(settings, &self.shared, request),
             Target::Reply(reply) => return reply.respond(&settings.path, request),
@@ -145,10 +147,12 @@ impl Route {
             }
             Target::Services(_) | Target::Url(_) => {}
         }
+
         let handshake = Handshake::begin(request);
         let prefix = path::for_service(request, settings)?;
         headers::for_service(request, protocol, settings.forwarding, prefix);
         change_headers(request);
+
         let mut second_handshake = None;
         let mut copy = None;
         if handshake.is_some() {
@@ -159,6 +163,7 @@ impl Route {
         } else if let Some(mirror) = &self.mirror {
             copy = mirror.copy(request, protocol);
         }
+
         // A gRPC stream can take any time until its first message.
         let is_timed = protocol == Protocol::Http && settings.timeout.is_none();
         let timeout = is_timed.then_some(options.response_timeout);
@@ -173,12 +178,14 @@ impl Route {
                 Some(upload) => upload.watch(sent).await?,
             }
         };
+
         if let Some(mut request) = second_handshake
             && response.status() == StatusCode::FORBIDDEN
         {
             (response, upstream) =
                 Box::pin(self.destinations.send(&mut request, protocol, deadline)).await?;
         }
+
         let departure = || Departure::new(upstream, options.unregistered_timeout);
         websocket::relay(handshake, &mut response, departure, &self.shared.closing)?;
         let is_complete = body::read_if_arrived(response.body_mut());
@@ -197,6 +204,7 @@ impl Route {
         let status = response.status();
         // The client's connection may use another HTTP version than the connection to the service.
         *response.version_mut() = Version::default();
+
         let extensions = response.extensions_mut();
         if !is_complete {
             extensions.insert(StreamedBody);

@@ -103,6 +103,7 @@ impl UpstreamClient {
         if let Some(client) = self.http.get() {
             return Ok(client);
         }
+
         let client = match &self.address {
             Address::Service(name) => self.app.http_client(name.as_str()),
             Address::Url(servers) => {
@@ -113,6 +114,7 @@ impl UpstreamClient {
                 Ok(self.app.external_client(&service, client))
             }
         };
+
         let client = client.map_err(Error::internal)?;
         Ok(self.http.get_or_init(|| client))
     }
@@ -121,6 +123,7 @@ impl UpstreamClient {
         if let Some(transport) = self.grpc.get() {
             return Ok(transport.clone());
         }
+
         let channel = match &self.address {
             Address::Service(name) => self.app.channel(name.as_str()).map_err(Error::internal)?,
             Address::Url(servers) => {
@@ -133,6 +136,7 @@ impl UpstreamClient {
                 )
             }
         };
+
         let transport = balanced_transport(channel, &Outbound::without_limit());
         Ok(self.grpc.get_or_init(|| transport).clone())
     }

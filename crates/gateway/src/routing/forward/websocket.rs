@@ -88,10 +88,12 @@ pub(super) fn relay(
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Ok(());
     }
+
     let Some(Handshake { client }) = handshake.filter(|_| is_websocket(response.headers())) else {
         let cause = "the service changes to a protocol that was not requested";
         return Err(Error::of(&reasons::BAD_UPSTREAM_RESPONSE).with_source(cause));
     };
+
     let permit = long_requests::acquire_permit()?;
     let (service, departure, closing) = (on(response), departure(), closing.clone());
     spawn(async move {
@@ -121,6 +123,7 @@ async fn copy_both_ways(
         copy(&mut from_client, &mut to_service).await?;
         to_service.shutdown().await
     };
+
     let downward = async {
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
@@ -132,9 +135,11 @@ async fn copy_both_ways(
                     continue;
                 }
             };
+
             if length == 0 {
                 return to_client.shutdown().await;
             }
+
             let mut unsent = &buffer[..length];
             while !unsent.is_empty() {
                 let (sent, rest) = unsent.split_at(to_client.write(unsent).await?);
@@ -147,11 +152,13 @@ async fn copy_both_ways(
             to_client.flush().await?;
         }
     };
+
     let (code, reason) = tokio::select! {
         ended = try_join(upward, downward) => return ended.map(drop),
         () = has_departed.cancelled() => (close_code::AGAIN, departure::CAUSE),
         () = closing.cancelled() => (close_code::AWAY, "the gateway is stopping"),
     };
+
     let close = async {
         to_client.write_all(&frames.close(code, reason)).await?;
         to_client.shutdown().await?;

@@ -143,6 +143,7 @@ mod tests {
             ..Conditions::default()
         };
         assert_eq!(conditions.count(), 3);
+
         let is_met = |method: &Method, header: &str, cookie: &str| {
             let mut headers = HeaderMap::new();
             headers.insert("x-canary", header.parse().unwrap());

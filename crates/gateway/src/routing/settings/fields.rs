@@ -284,6 +284,7 @@ impl Fields {
                 "a `folder` without placeholders, such as /srv/www/shop",
             ));
         }
+
         let fallback = self.fallback.as_deref().map(|text| {
             let file = relative_path(text.trim())
                 .filter(|file| file.extension().is_some() && !text.contains(['{', '$']));
@@ -311,11 +312,13 @@ impl Fields {
                 )),
             };
         };
+
         if !matches!(self.status, None | Some(301..=303 | 307 | 308)) {
             return Err(invalid(
                 "the `status` 301, 302, 303, 307 or 308 together with `redirect`",
             ));
         }
+
         let Parsed(path) = &self.path;
         let template =
             Template::parse(redirect.trim(), path).filter(|_| !has_nginx_variable(redirect));
@@ -345,6 +348,7 @@ impl Fields {
         if let Some(message) = rewrite.and_then(Rewrite::warning) {
             check.warn("rewrite", message);
         }
+
         if headers
             .iter()
             .any(|(name, value)| is_unlikely_condition(name, value))
@@ -352,6 +356,7 @@ impl Fields {
             let message = "this is a condition that requests must meet: to set a header, write `response-headers: { set: … }` or `request-headers: { set: … }`";
             check.warn("headers", message);
         }
+
         for (key, changes) in [
             ("request-headers", &self.request_headers),
             ("response-headers", &self.response_headers),
@@ -391,6 +396,7 @@ impl<'de> Deserialize<'de> for RouteSettings {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let mut fields: Fields = table(from, "a table with a `path` and a `service`")?;
         fields.refuse_unused()?;
+
         let (forwarding, timeout) = (fields.forwarding(), fields.timeout()?);
         let base_path = fields.url.as_ref().map(|urls| urls.path.clone());
         let target = fields.take_target()?;
@@ -399,6 +405,7 @@ impl<'de> Deserialize<'de> for RouteSettings {
             .rewrite
             .take()
             .map(|Parsed(rewrite)| rewrite.with_aliases_of(path));
+
         if rewrite
             .as_ref()
             .is_some_and(|rewrite| !rewrite.is_valid_for(path))
@@ -407,16 +414,19 @@ impl<'de> Deserialize<'de> for RouteSettings {
                 "a `rewrite` that uses only the parameters in `path`",
             ));
         }
+
         let headers = fields.headers.clone().into_iter();
         let headers = headers.map(|(name, value)| Some((HeaderName::try_from(name).ok()?, value)));
         let Some(mut headers) = headers.collect::<Option<Vec<_>>>() else {
             return Err(invalid("`headers` with the names of HTTP headers"));
         };
+
         // The settings are sorted by the names as written. In lower case, their order can differ.
         headers.sort_by(|(a, _), (b, _)| a.as_str().cmp(b.as_str()));
         let Some(methods) = Methods::parse(&fields.methods) else {
             return Err(invalid("`methods` with HTTP methods such as GET"));
         };
+
         let check = fields.check(&methods, rewrite.as_ref(), &headers);
         let hosts = fields
             .host
@@ -424,6 +434,7 @@ impl<'de> Deserialize<'de> for RouteSettings {
             .0
             .into_iter()
             .chain(fields.hosts.0);
+
         Ok(Self {
             check,
             path: path.clone(),

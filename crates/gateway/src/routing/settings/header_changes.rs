@@ -93,6 +93,7 @@ impl HeaderFields {
                 .map_err(|_| invalid(&format!("a value of one line for the header {name}")))?;
             added.push((name, convert(text, value)?));
         }
+
         let replaced = added.iter().take(self.set.len()).map(|(name, _)| name);
         let removed = self.remove.iter().map(|Parsed(name)| name).chain(replaced);
         Ok(HeaderChanges {
@@ -169,6 +170,7 @@ pub(super) fn is_unlikely_condition(name: &HeaderName, value: &str) -> bool {
         "expires", "permissions-policy", "referrer-policy", "set-cookie", "strict-transport-security", "x-content-type-options",
         "x-frame-options", "x-powered-by", "x-robots-tag", "x-xss-protection",
     ];
+
     OF_RESPONSES
         .iter()
         .any(|start| name.as_str().starts_with(start))

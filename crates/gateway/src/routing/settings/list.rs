@@ -46,6 +46,7 @@ fn warn_about_shared_hosts(routes: &mut [RouteSettings]) {
         let conditions = &route.conditions;
         let mut methods = Vec::from_iter(conditions.methods.iter().map(Some));
         methods.extend(methods.is_empty().then_some(None));
+
         let mut is_hidden = false;
         for host in conditions.host_keys() {
             for method in &methods {
@@ -59,6 +60,7 @@ fn warn_about_shared_hosts(routes: &mut [RouteSettings]) {
                 is_hidden |= *owners.entry(key).or_insert(&conditions.hosts) != &conditions.hosts;
             }
         }
+
         if is_hidden {
             let message = "an earlier route has the same path for one of these hosts, and applies instead: remove the host from one of them";
             route.check.warn("path", message);
@@ -111,8 +113,10 @@ impl<'de> Visitor<'de> for RoutesVisitor {
                 route.check.warn("single-writer", message);
             }
         }
+
         warn_about_shared_hosts(&mut routes);
         warn_about_lost_restrictions(&mut routes);
+
         let checked = CheckedRules::new(routes, |route| {
             let conditions = Conditions {
                 methods: Vec::new(),
@@ -121,6 +125,7 @@ impl<'de> Visitor<'de> for RoutesVisitor {
             let key = (route.path.shape(), conditions);
             (key, &mut route.conditions.methods, &route.check)
         });
+
         let checked = checked.map_err(|(first, second)| {
             invalid::<A::Error>(&format!(
                 "one route for each path, method and condition (routes.{second} repeats routes.{first})"

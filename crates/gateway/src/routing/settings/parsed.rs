@@ -54,6 +54,7 @@ impl<'de, T: FromText> Deserialize<'de> for ParsedList<T> {
             .flatten()
             .flat_map(|text| text.split(','))
             .flat_map(str::split_whitespace);
+
         match words.map(T::from_text).collect::<Option<Vec<_>>>() {
             // An empty list must not stand for all hosts or all clients.
             Some(list) if list.is_empty() => Err(catena_util::de::invalid(T::EXPECTED)),

@@ -101,6 +101,7 @@ impl<'de> Visitor<'de> for UrlOrList {
         let Some(mut all) = list.next() else {
             return Err(invalid("at least one URL"));
         };
+
         for next in list {
             if next.path != all.path {
                 return Err(invalid("the same path in all URLs"));

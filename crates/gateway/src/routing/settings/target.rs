@@ -192,6 +192,7 @@ impl BaseUrl {
             "https" => (Scheme::Https, 443),
             _ => return None,
         };
+
         let has_path = url.path_and_query().map(PathAndQuery::as_str) != Some("/");
         let authority = url.authority().filter(|_| !has_path)?;
         // A user name before the host is refused: it would have to be sent in a header, which is

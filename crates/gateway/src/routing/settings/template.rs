@@ -27,6 +27,7 @@ impl Template {
                     .chars()
                     .all(|c| c.is_alphanumeric() || "*-_.".contains(c))
         };
+
         let mut parts = Vec::new();
         for piece in text.split_inclusive('}') {
             let placeholder = piece
@@ -40,6 +41,7 @@ impl Template {
             path.names().chain(NAMES).find(|known| *known == name)?;
             parts.push((before.to_owned(), Some(name.to_owned())));
         }
+
         Some(Self {
             text: text.to_owned(),
             parts,
@@ -55,6 +57,7 @@ impl Template {
             "scheme" => "https",
             _ => "name",
         };
+
         let sample = self.join(|name| example(name).to_owned());
         let after_scheme = ["https://", "http://"]
             .iter()
@@ -97,6 +100,7 @@ fn value<B>(name: &str, path: &PathPattern, request: &Request<B>) -> Option<Stri
     if let Some((_, value)) = parameters.find(|(known, _)| *known == name) {
         return Some(value.to_owned());
     }
+
     let extensions = request.extensions();
     match name {
         "host" => host(request),

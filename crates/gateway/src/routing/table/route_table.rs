@@ -35,6 +35,7 @@ impl RouteTable {
         let mut ordered: Vec<_> = routes.iter().cloned().enumerate().collect();
         // The sort is stable, so that equal routes keep their order.
         ordered.sort_by_key(|(_, route)| std::cmp::Reverse(route.conditions.count()));
+
         for (index, route) in ordered {
             let hosts = table.paths.entry(&route.path);
             let candidate = || Candidate {
@@ -49,6 +50,7 @@ impl RouteTable {
                     .push(candidate());
                 table.has_hosts = true;
             }
+
             if route.conditions.hosts.is_empty() {
                 hosts.any.push(candidate());
             }

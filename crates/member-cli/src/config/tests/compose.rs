@@ -14,6 +14,7 @@ fn containers_are_members_of_one_cluster() {
     compose.apply_merge().unwrap();
     let containers = compose["services"].as_mapping().unwrap();
     assert_eq!(containers.len(), 3);
+
     for (name, container) in containers {
         let variables = container["environment"].as_mapping().unwrap();
         let text = |value: &Value| value.as_str().unwrap().to_owned();

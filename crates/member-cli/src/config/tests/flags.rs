@@ -90,6 +90,7 @@ fn every_supported_flag_is_read() {
         include_str!("../parse.rs"),
     ]
     .concat();
+
     for flag in all().filter(|flag| flag.support == Support::Full) {
         let quoted = format!("\"{}\"", flag.name);
         assert!(readers.contains(&quoted), "no code reads {}", flag.name);

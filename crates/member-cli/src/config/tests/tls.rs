@@ -30,6 +30,7 @@ fn flags_that_cannot_work_are_refused() {
         ("--cipher-suites=X", "unexpected TLS cipher suite \"X\""),
         ("--cipher-suites=TLS_RSA_WITH_RC4_128_SHA --tls-max-version=TLS1.2", "none of the cipher suites is supported"),
     ];
+
     for (flags, expected) in cases {
         let error = read(flags).unwrap_err();
         assert!(error.contains(expected), "{flags}: {error}");

@@ -139,6 +139,7 @@ fn unsupported_flags_are_rejected_unless_default() {
             "{flags}: {error}"
         );
     }
+
     let defaults = "--wal-dir= --cert-file= --client-cert-auth=0 --auth-token=simple --force-new-cluster=false \
         --host-whitelist=* --discovery= --proxy=off --corrupt-check-time=0 \
         --feature-gates=InitialCorruptCheck=false --experimental-initial-corrupt-check=false";

@@ -49,6 +49,7 @@ impl LineWriter for Journal {
             Level::INFO => 6,
             _ => 7,
         };
+
         let message = line.trim_end_matches('\n');
         let identifier = &self.identifier;
         // With its length before it, the message can contain line breaks.

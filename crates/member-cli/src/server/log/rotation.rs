@@ -53,6 +53,7 @@ impl RotatedFile {
                 }
             }
         };
+
         let thread = thread::Builder::new().name("log-backups".to_owned());
         thread.spawn(clean_up)?;
         Ok(Self {
@@ -117,6 +118,7 @@ mod tests {
             bytes_max: 8,
             ..Rotation::default()
         };
+
         for lines in [
             &["one\n", "two\n", "six\n"][..],
             &["ten\n", "very long\n", "end\n"],
@@ -126,6 +128,7 @@ mod tests {
                 file.write_line(Level::INFO, line).unwrap();
             }
         }
+
         let entries = fs::read_dir(logs).unwrap();
         let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
         paths.sort();

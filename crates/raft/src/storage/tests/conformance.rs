@@ -43,6 +43,7 @@ impl StoreBuilder<TokioTypeConfig, LogStorage, StateMachineHandle, Guard> for Bu
             _flush_task: runtime.tasks.spawn("flush", Box::pin(flushes)),
             _dir: dir,
         };
+
         let catch_up = CatchUpLimiter::new(runtime.clock.clone(), 16 << 20, 256 << 20);
         let log = LogStorage::new(
             runtime,

@@ -82,6 +82,7 @@ async fn a_vote_counts_once_it_is_durable() {
         ..Runtime::system()
     };
     let (wal, _) = Wal::open(&runtime, dir.path(), catena_wal::Options::default()).unwrap();
+
     let catch_up = CatchUpLimiter::new(runtime.clock.clone(), 16 << 20, 256 << 20);
     let mut log = LogStorage::new(
         runtime,
@@ -91,6 +92,7 @@ async fn a_vote_counts_once_it_is_durable() {
         Arc::new(catch_up),
         Arc::new(NoopObserver),
     );
+
     let vote = Vote::new(7, 1);
     {
         let mut saving = pin!(RaftLogStorage::<TokioTypeConfig>::save_vote(
@@ -98,6 +100,7 @@ async fn a_vote_counts_once_it_is_durable() {
         ));
         let at_once = poll!(&mut saving).is_ready();
         assert!(!at_once, "the vote was reported before it was durable");
+
         let known = wal
             .vote()
             .map(|known| wire::decode::<Vote>(&known).unwrap());
@@ -109,10 +112,12 @@ async fn a_vote_counts_once_it_is_durable() {
         syncs.add_permits(1);
         saving.await.unwrap();
     }
+
     let read = RaftLogReader::<TokioTypeConfig>::read_vote(&mut log)
         .await
         .unwrap();
     assert_eq!(read, Some(vote));
+
     // Closing the log needs some more syncs.
     syncs.add_permits(16);
     drop(log);
@@ -142,11 +147,13 @@ async fn engine_flush_waits_for_a_durable_log() {
     let storage = open_storage(&runtime, dir.path(), Engine::Memory);
     storage.wal.close().await;
     apply_one(&storage.applier).await;
+
     let flushes = storage
         .applier
         .clone()
         .run_engine_flushes(storage.engine_requests);
     let _running = runtime.tasks.spawn("flush", Box::pin(flushes));
+
     // The log is closed, so it cannot become durable.
     assert!(storage.applier.flush().await.is_err());
     assert_eq!(
@@ -178,6 +185,7 @@ async fn log_is_purged_only_up_to_the_engine() {
     let runtime = Runtime::system();
     let storage = open_storage(&runtime, dir.path(), Engine::Memory);
     apply_one(&storage.applier).await;
+
     let reported = {
         let mut flush = pin!(storage.applier.flush());
         let at_once = poll!(&mut flush).is_ready();

@@ -37,6 +37,7 @@ pub(crate) fn open_storage(runtime: &Runtime, dir: &Path, engine: Engine) -> Tes
         ..Default::default()
     };
     let (wal, _) = Wal::open(runtime, &dir.join("wal"), options).unwrap();
+
     let snap_dir = dir.join("snap");
     let backend = backend::open(engine, &runtime.disk, &snap_dir).unwrap();
     let bounds = LogBounds {
@@ -44,6 +45,7 @@ pub(crate) fn open_storage(runtime: &Runtime, dir: &Path, engine: Engine) -> Tes
         bytes_max: u64::MAX,
         proposals_keep: u64::MAX,
     };
+
     let (applier, engine_requests) = EntryApplier::new(EntryApplierParts {
         runtime: runtime.clone(),
         wal: wal.clone(),
@@ -60,6 +62,7 @@ pub(crate) fn open_storage(runtime: &Runtime, dir: &Path, engine: Engine) -> Tes
         observer: Arc::new(NoopObserver),
     })
     .unwrap();
+
     TestStorage {
         wal,
         backend,

@@ -111,6 +111,7 @@ impl Group {
             self.beyond_subset = false;
             self.list_generation = generations.list;
         }
+
         if list_changed || self.health_generation != generations.health {
             let beyond_subset = !self.subset.iter().any(|index| states[*index].alive);
             if beyond_subset != self.beyond_subset {
@@ -161,10 +162,12 @@ impl Group {
             }
             _ => false,
         };
+
         let mut order = [0, 1];
         if spills_over {
             order.reverse();
         }
+
         let chosen = order.into_iter().find_map(|tier| {
             let tier = self.tiers.get_mut(tier)?;
             tier.choose(states, options, request, rng)
@@ -172,6 +175,7 @@ impl Group {
         if chosen.is_some() || !request.allow_ejected {
             return chosen;
         }
+
         order.into_iter().find_map(|tier| {
             let tier = self.tiers.get_mut(tier)?;
             tier.choose_ejected(states, options, request, rng)
@@ -194,6 +198,7 @@ impl Group {
         };
         let (local, rest): (Vec<_>, Vec<_>) = eligible.into_iter().partition(in_zone);
         let parts = [local, rest].into_iter().filter(|part| !part.is_empty());
+
         let mut former = std::mem::take(&mut self.tiers).into_iter();
         for part in parts {
             let members = match slot {
@@ -203,6 +208,7 @@ impl Group {
                     .map(|index| part[index])
                     .collect(),
             };
+
             let rule = former.next().map(|tier| tier.rule);
             let mut rule = rule.unwrap_or_else(|| Rule::new(options.algorithm, rng));
             rule.set_members(&members, states);
@@ -227,10 +233,12 @@ impl Group {
             healthy += tier.healthy;
             all += tier.members.len();
         }
+
         self.panic = (healthy as f64) < panic_threshold * all as f64;
         if self.panic {
             self.ignore_ejections(states);
         }
+
         for tier in &mut self.tiers {
             tier.rule.set_pool(&tier.pool, states);
         }
@@ -289,6 +297,7 @@ fn eligible(states: &[InstanceState], selection: &Selection, options: &Options) 
             .map(|(index, _)| index)
             .collect()
     };
+
     let always = |state: &InstanceState| has_labels(&state.instance, &options.labels);
     let mut eligible = usable(&|state| always(state) && selection.matches(&state.instance));
     if eligible.is_empty() && selection.selector.otherwise == Fallback::Any {

@@ -133,6 +133,7 @@ mod tests {
             exclusion(|i| i.status = Status::Draining),
             Some(Exclusion::NotUp)
         );
+
         assert_eq!(
             exclusion(|i| i.endpoints[0].scheme = Scheme::Http),
             Some(Exclusion::NoEndpoint)

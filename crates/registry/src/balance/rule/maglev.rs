@@ -65,6 +65,7 @@ impl Maglev {
             .map(|index| TableEntryOwner::new(*index, &states[*index]))
             .collect();
         let heaviest = owners.iter().map(|owner| owner.weight).max().unwrap_or(1);
+
         self.table = vec![FREE; TABLE_SIZE];
         let mut free = if owners.is_empty() { 0 } else { TABLE_SIZE };
         while free > 0 {

@@ -33,11 +33,13 @@ impl P2c {
         if a == b {
             return Some(a);
         }
+
         let cost = |index: usize| {
             view.states[index].cost(view.default_rtt, view.options.slow_start, view.now)
         };
         let (winner, loser) = if cost(b) < cost(a) { (b, a) } else { (a, b) };
         self.since_forced = self.since_forced.saturating_add(1);
+
         let unpicked = view.now.saturating_sub(view.states[loser].picked_at);
         if unpicked > FORCE_AFTER
             && self.since_forced >= FORCE_EVERY

@@ -47,6 +47,7 @@ impl RingHash {
         let hash = view.hash.unwrap_or_else(|| rng.random());
         let begin = self.points.partition_point(|(point, _)| *point < hash);
         let (head, tail) = self.points.split_at(begin);
+
         let mut load_limit = None;
         let mut first = None;
         for (_, index) in tail.iter().chain(head) {

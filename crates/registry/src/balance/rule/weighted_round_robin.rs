@@ -122,6 +122,7 @@ impl WeightedRoundRobin {
         let former: HashMap<InstanceKey, f64> =
             former.zip(self.queues.current_weights_by_index()).collect();
         self.keys = pool.iter().map(|index| states[*index].key).collect();
+
         let keys = self.keys.iter().enumerate();
         let member = |(index, key): (usize, &InstanceKey)| Member {
             index,
@@ -130,6 +131,7 @@ impl WeightedRoundRobin {
         };
         self.queues = Queues::new(keys.map(member).collect());
         self.next_weight_update = Some(Duration::ZERO);
+
         for _ in 0..std::mem::take(&mut self.ahead) {
             self.queues.turn();
         }
@@ -150,12 +152,14 @@ impl WeightedRoundRobin {
         let in_slow_start = ends.max().is_some_and(|at| view.now < at);
         let step = slow_start / SLOW_START_STEPS;
         self.next_weight_update = in_slow_start.then(|| view.now + step);
+
         let current_weights = self.queues.current_weights_by_index();
         let member = |(index, current_weight)| Member {
             index,
             weight: (view.weight(view.pool[index]) * SCALE).trunc().max(1.0),
             current_weight,
         };
+
         self.queues = Queues::new(
             current_weights
                 .into_iter()
@@ -175,6 +179,7 @@ impl Queues {
                 .then(by_current_weight)
                 .then(a.index.cmp(&b.index))
         });
+
         let mut queues = Self::default();
         for members in members.chunk_by(|a, b| a.weight == b.weight) {
             let (first, last) = (members[0], members[members.len() - 1]);
@@ -186,6 +191,7 @@ impl Queues {
             queues.current_weights.push(first.current_weight);
             queues.weights.push(first.weight);
             queues.firsts.push(first.index);
+
             queues.rests.push(Queue {
                 waiting: waiting.collect(),
                 span: first.current_weight - last.current_weight,
@@ -229,9 +235,11 @@ impl Queues {
             *current_weight = charged;
             return;
         };
+
         *current_weight -= next.behind;
         *span -= next.behind;
         *first = next.index;
+
         // Search from the back: unless the pool has just changed, the new position is the last one.
         let mut at = waiting.len();
         let mut before = *current_weight - *span;
@@ -242,6 +250,7 @@ impl Queues {
             at -= 1;
             before += waiting[at].behind;
         }
+
         if at == 0 && precedes(*current_weight, *first) {
             let ahead = charged - *current_weight;
             waiting.push_front(Waiting {
@@ -252,11 +261,13 @@ impl Queues {
             (*current_weight, *first) = (charged, chosen);
             return;
         }
+
         let behind = before - charged;
         match waiting.get_mut(at) {
             Some(next) => next.behind -= behind,
             None => *span += behind,
         }
+
         waiting.insert(
             at,
             Waiting {
@@ -272,6 +283,7 @@ impl Queues {
 /// microsecond.
 fn add_weights(current_weights: &mut [f64], weights: &[f64]) -> f64 {
     const LANES: usize = 8;
+
     let greater = |a: f64, b: f64| if a > b { a } else { b };
     let mut most = [f64::NEG_INFINITY; LANES];
     let (current_weights, current_rest) = current_weights.as_chunks_mut::<LANES>();
@@ -282,6 +294,7 @@ fn add_weights(current_weights: &mut [f64], weights: &[f64]) -> f64 {
             most[lane] = greater(current_weights[lane], most[lane]);
         }
     }
+
     for (current_weight, weight) in current_rest.iter_mut().zip(weights_rest) {
         *current_weight += weight;
         most[0] = greater(*current_weight, most[0]);

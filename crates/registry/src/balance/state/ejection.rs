@@ -121,6 +121,7 @@ impl Ejection {
             }
             return false;
         }
+
         match class {
             Class::Success => self.failures_in_row = 0,
             Class::Failure | Class::Unreachable => {
@@ -128,6 +129,7 @@ impl Ejection {
             }
             Class::Canceled => return false,
         }
+
         let failed = class != Class::Success;
         self.window.record(failed, now);
         let is_failing = class == Class::Unreachable || failed && self.is_failing(options, now);
@@ -146,9 +148,11 @@ impl Ejection {
         if self.state == EjectionState::InService && in_service > options.max {
             self.ejections = 0;
         }
+
         // More doublings would overflow. With 31, `max` applies for any realistic `base`.
         let doublings = self.ejections.min(31);
         self.ejections = self.ejections.saturating_add(1);
+
         let spread = hash::fraction(hash::mix(salt ^ u64::from(self.ejections))) * 2.0 - 1.0;
         let time = options
             .base
@@ -292,6 +296,7 @@ mod tests {
             record(&mut ejection, &[true], secs(3)),
             "17 of 21 succeeded"
         );
+
         // After the window has passed, the failures no longer count.
         let mut ejection = Ejection::new(secs(0));
         record(&mut ejection, &calls, secs(1));
@@ -313,6 +318,7 @@ mod tests {
             now = until + secs(1);
             assert!(ejection.record(Class::Failure, true, &OPTIONS, now));
         }
+
         let until = ejection.eject(&OPTIONS, 0, now);
         ejection.expire(until);
         ejection.start_call();
@@ -382,6 +388,7 @@ mod tests {
             })
             .collect();
         assert!(ejections.iter().all(|time| (0.5..1.5).contains(time)));
+
         let mean = ejections.iter().sum::<f64>() / 1000.0;
         assert!((0.95..1.05).contains(&mean), "{mean}");
     }

@@ -297,6 +297,7 @@ mod tests {
             9.0 * 4.0,
             "two of three calls are overdue, at ages of 10 and 8 s"
         );
+
         state.stop_waiting(2);
         assert_eq!(
             cost(&state, secs(10)),

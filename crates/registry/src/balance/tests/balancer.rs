@@ -164,6 +164,7 @@ fn excluded_instances_are_counted_by_reason() {
         changed("d", |i| i.version = "1".to_owned()),
     ];
     let mut driver = Driver::of(Algorithm::P2cEwma, &instances);
+
     let selector = Selector {
         version: Some("2".to_owned()),
         ..Selector::default()
@@ -173,6 +174,7 @@ fn excluded_instances_are_counted_by_reason() {
         ..Context::default()
     };
     let error = driver.pick(&context).unwrap_err();
+
     let expected = NoInstance {
         known: 4,
         disabled: 1,
@@ -182,6 +184,7 @@ fn excluded_instances_are_counted_by_reason() {
         ..NoInstance::default()
     };
     assert_eq!(error, expected);
+
     let tried = [driver.key("d")];
     let context = Context {
         tried: &tried,
@@ -208,6 +211,7 @@ fn selector_matches_version_or_falls_back() {
         version: Some("2".to_owned()),
         ..Selector::default()
     };
+
     let call = |driver: &mut Driver, selector: &Selector| {
         let context = Context {
             selector: Some(selector),
@@ -218,10 +222,12 @@ fn selector_matches_version_or_falls_back() {
     for _ in 0..20 {
         assert_eq!(call(&mut driver, &selector).unwrap(), "b");
     }
+
     selector.version = Some("3".to_owned());
     assert!(call(&mut driver, &selector).is_err());
     selector = selector.with_fallback(Fallback::Any);
     assert!(call(&mut driver, &selector).is_ok());
+
     // However many selectors callers use, only a few groups are cached.
     for number in 0..1000 {
         selector.version = Some(number.to_string());
@@ -247,6 +253,7 @@ fn every_rule_skips_tried_instances() {
             assert!(!tried.contains(&pick.key), "{algorithm}");
             tried.push(pick.key);
         }
+
         let context = Context {
             tried: &tried,
             ..Context::default()
@@ -292,6 +299,7 @@ fn unreachable_instance_is_ejected_at_once() {
             driver.balancer.done(pick.token, class.into(), driver.now);
             is_dead
         };
+
         // 40 calls a second for a minute. Those after the first two seconds are counted.
         let mut late = 0;
         for tick in 0..2400 {
@@ -320,11 +328,13 @@ fn ejected_instance_is_used_as_last_resort() {
             tried = vec![pick.key];
             driver.balancer.done(pick.token, class.into(), driver.now);
         }
+
         let context = Context {
             tried: &tried,
             ..Context::default()
         };
         assert_eq!(driver.pick(&context).unwrap_err().ejected, 1);
+
         let context = context.allow_ejected(true);
         let pick = driver.pick(&context).unwrap();
         assert_eq!(*driver.ejected(), [pick.instance.id.as_str()]);
@@ -344,6 +354,7 @@ fn panic_ignores_ejections() {
         "the only instance is called although it is ejected"
     );
     assert!(driver.balancer.totals().0 > 0);
+
     let options = Options {
         panic_threshold: 0.0,
         algorithm: Algorithm::Random,
@@ -380,23 +391,28 @@ fn own_zone_takes_precedence_and_spills_over() {
     for instance in &mut instances[..10] {
         Arc::make_mut(instance).zone = Some("z1".to_owned());
     }
+
     let options = Options {
         zone: Some("z1".to_owned()),
         algorithm: Algorithm::Random,
         ..Options::default()
     };
     let mut driver = Driver::new(options.clone(), &instances);
+
     let local = |counts: &BTreeMap<String, usize>| -> usize {
         let in_zone = counts.iter().filter(|(id, _)| id.as_str() < "i0010");
         in_zone.map(|(_, count)| count).sum()
     };
     assert_eq!(local(&driver.counts(1000)), 1000);
+
     for number in 0..5 {
         let key = driver.key(&format!("i{number:04}"));
         driver.balancer.set_health(key, false);
     }
+
     let stays = local(&driver.counts(10_000));
     assert!((6700..7300).contains(&stays), "{stays}");
+
     // If the caller's zone has no instances, the zone is ignored.
     let options = Options {
         zone: Some("z9".to_owned()),
@@ -414,12 +430,14 @@ fn only_instances_that_can_get_calls_are_candidates() {
     };
     let mut driver = Driver::new(options, &fleet(20));
     let called: Vec<String> = driver.counts(1000).into_keys().collect();
+
     let candidates = driver.balancer.candidates(&mut driver.rng);
     let ids: Vec<&str> = candidates
         .iter()
         .map(|view| view.instance.id.as_str())
         .collect();
     assert_eq!(ids, called);
+
     let draining = changed("a", |instance| instance.status = Status::Draining);
     driver.balancer.apply(&[draining], driver.now);
     assert!(driver.balancer.candidates(&mut driver.rng).is_empty());
@@ -435,15 +453,19 @@ fn instances_outside_the_subset_are_used_while_all_in_it_are_unhealthy() {
     let mut driver = Driver::new(options, &fleet(20));
     let subset: Vec<String> = driver.counts(1000).into_keys().collect();
     assert_eq!(subset.len(), 5);
+
     for id in &subset {
         let key = driver.key(id);
         driver.balancer.set_health(key, false);
     }
+
     let others: Vec<String> = driver.counts(1000).into_keys().collect();
     assert_eq!(others.len(), 15);
     assert!(others.iter().all(|id| !subset.contains(id)), "{others:?}");
+
     let checked = driver.balancer.candidates(&mut driver.rng);
     assert_eq!(checked.len(), 20, "the subset is still checked");
+
     let key = driver.key(&subset[0]);
     driver.balancer.set_health(key, true);
     let used: Vec<String> = driver.counts(100).into_keys().collect();
@@ -456,6 +478,7 @@ fn slots_use_different_subsets() {
         slot: Some(slot),
         ..Options::default()
     };
+
     let mut used = BTreeMap::<String, usize>::new();
     for slot in 0..8 {
         let mut driver = Driver::new(options(slot), &fleet(100));
@@ -465,6 +488,7 @@ fn slots_use_different_subsets() {
             .into_keys()
             .for_each(|id| *used.entry(id).or_default() += 1);
     }
+
     assert!(
         used.len() == 100 && used.values().all(|count| *count == 2),
         "{used:?}"
@@ -478,6 +502,7 @@ fn state_survives_changes_of_the_list() {
     driver
         .balancer
         .done(pick.token, Class::Success.into(), secs(0.25));
+
     let running = driver.pick(&Context::default()).unwrap();
     let known = |driver: &Driver, id: &str| {
         let mut views = driver.balancer.instances();
@@ -488,20 +513,24 @@ fn state_survives_changes_of_the_list() {
         .map(|n| known(&driver, &format!("i{n:04}")))
         .collect();
     driver.balancer.apply(&fleet(5), secs(1.0));
+
     let mut lighter = fleet(5);
     lighter.iter_mut().for_each(|i| Arc::make_mut(i).weight = 7);
     driver.balancer.apply(&lighter, secs(1.0));
+
     let after: Vec<_> = (0..4)
         .map(|n| known(&driver, &format!("i{n:04}")))
         .collect();
     assert_eq!(before, after);
     assert!(before.iter().any(|(_, rtt, _)| *rtt == Some(secs(0.25))));
+
     // The call that was running all the time ends normally.
     let id = running.instance.id.clone();
     driver
         .balancer
         .done(running.token, Class::Success.into(), secs(1.0));
     assert_eq!(known(&driver, &id).2, 0);
+
     // A restarted instance, with another epoch, is a new instance.
     let mut restarted = fleet(5);
     Arc::make_mut(&mut restarted[0]).epoch = crate::Ulid::from_parts(1, 1);
@@ -551,6 +580,7 @@ fn ring_bounds_the_load() {
                 worst = worst.max(f64::from(most.unwrap()) / mean);
             }
         }
+
         println!("ring, {name}: max/mean {worst:.3}");
         assert!(worst <= 1.25, "{name}: {worst}");
     }
@@ -577,6 +607,7 @@ fn removal_moves_few_keys_of_other_instances() {
             let before = instances_by_key(&mut driver);
             let removed = instances.remove(count / 2).id.clone();
             driver.balancer.apply(&instances, driver.now);
+
             let after = instances_by_key(&mut driver);
             let both = before.iter().zip(&after);
             let moved = both
@@ -586,6 +617,7 @@ fn removal_moves_few_keys_of_other_instances() {
             let part = moved as f64 / 10_000.0 * count as f64;
             println!("{algorithm} of {count}: removal moves {part:.3}/n of the keys");
             assert!(part <= limit, "{algorithm} of {count}: {part}");
+
             if algorithm == Algorithm::Ring {
                 assert!(both.clone().all(|(b, a)| b == a || *b == removed));
             }
@@ -645,10 +677,12 @@ fn service_settings_change_the_algorithm() {
 #[test]
 fn pick_cost_at_a_thousand_instances() {
     const PICKS: u32 = 20_000;
+
     for algorithm in Algorithm::ALL {
         let mut driver = Driver::of(algorithm, &fleet(1000));
         driver.counts(1000);
         let started = std::time::Instant::now();
+
         for key in 0..PICKS {
             driver.now += Duration::from_micros(100);
             let context = Context {
@@ -660,6 +694,7 @@ fn pick_cost_at_a_thousand_instances() {
                 .balancer
                 .done(pick.token, Class::Success.into(), driver.now);
         }
+
         let each = started.elapsed() / PICKS;
         println!("{algorithm}: {each:?} for a pick and its end");
     }

@@ -100,6 +100,7 @@ impl Reference {
             Kind::GoZero => 3,
             Kind::Kratos | Kind::Linkerd => 1,
         };
+
         let mut pair = self.random_pair(rng);
         for _ in 1..draws {
             let healthy = |index: usize| self.nodes[index].success > SUCCESS_HEALTHY;
@@ -108,16 +109,19 @@ impl Reference {
             }
             pair = self.random_pair(rng);
         }
+
         let (a, b) = pair;
         let (winner, loser) = match self.cost(b, now) < self.cost(a, now) {
             true => (b, a),
             false => (a, b),
         };
+
         let force = match self.kind {
             Kind::Kratos => Some(Duration::from_secs(3)),
             Kind::GoZero => Some(Duration::from_secs(1)),
             Kind::Linkerd => None,
         };
+
         let picked = self.nodes[loser].picked;
         let waits = |force| picked.is_none_or(|at| now.saturating_sub(at) > force);
         let chosen = match force.is_some_and(waits) {
@@ -125,12 +129,15 @@ impl Reference {
             false => winner,
         };
         self.calls += 1;
+
         let node = &mut self.nodes[chosen];
         node.picked = Some(now);
         node.in_flight.insert(self.calls, now);
         node.calls += 1;
+
         let watched = node.watched.entry(node.calls % WATCHED_MAX);
         watched.or_insert((self.calls, now));
+
         let ticket = Ticket {
             id: node.id.clone(),
             call: self.calls,
@@ -145,6 +152,7 @@ impl Reference {
         };
         node.in_flight.remove(&ticket.call);
         node.watched.retain(|_, (call, _)| *call != ticket.call);
+
         let sample = now.saturating_sub(ticket.started);
         let tau = match self.kind {
             Kind::Kratos => Duration::from_millis(600),
@@ -155,6 +163,7 @@ impl Reference {
             Some(_) => (-since.as_secs_f64() / tau.as_secs_f64()).exp(),
             None => 0.0,
         };
+
         node.sampled = Some(now);
         match self.kind {
             Kind::Kratos | Kind::GoZero => {

@@ -249,12 +249,14 @@ impl Simulation {
         } else {
             Class::Success
         };
+
         self.records.push(Record {
             at: call.at,
             id: id.to_owned(),
             latency: (self.now - call.at).as_secs_f64(),
         });
         self.balancer.done(call.ticket, class, self.now);
+
         let server = self.servers.get_mut(id).unwrap();
         match server.queue.pop_front() {
             Some(next) => self.start(next, id.to_owned()),

@@ -40,6 +40,7 @@ async fn calls_reach_every_instance() {
         servers[1].instance(),
         servers[2].instance(),
     ]);
+
     let channel = list.channel(options());
     let client = Client::new(channel.clone());
     for _ in 0..30 {
@@ -47,8 +48,10 @@ async fn calls_reach_every_instance() {
     }
     assert!(servers.iter().all(|server| server.calls() == 10));
     assert_eq!(channel.connections(), 3, "one for each instance");
+
     let totals = channel.totals();
     assert_eq!((totals.calls, totals.repeats), (30, 0));
+
     let instances = channel.instances();
     assert!(
         instances
@@ -65,6 +68,7 @@ async fn status_unknown_counts_in_figures_and_ejects_no_instance() {
     let client = Client::new(channel.clone());
     let recorder = Recorder::new(Sampling::default());
     recorder.start_figures();
+
     let span = recorder.tracer("caller").accept(None, SpanKind::Server);
     span.scope(async {
         for _ in 0..40 {
@@ -75,6 +79,7 @@ async fn status_unknown_counts_in_figures_and_ejects_no_instance() {
         }
     })
     .await;
+
     let calls = recorder
         .take_figures()
         .into_iter()
@@ -90,10 +95,12 @@ async fn rolling_restart_under_load_fails_no_call() {
         for id in ["a", "b", "c"] {
             servers.push(Server::start(id).await);
         }
+
         let instances = |servers: &[Server]| -> Vec<Instance> {
             servers.iter().map(Server::instance).collect()
         };
         let list = List::of(&instances(&servers));
+
         let balance = balance::Options {
             slow_start: Duration::ZERO,
             ..balance::Options::default()
@@ -102,6 +109,7 @@ async fn rolling_restart_under_load_fails_no_call() {
             balance,
             ..options()
         });
+
         let load = Load::start(&channel);
         for index in 0..servers.len() {
             load.wait_for_calls(200).await;
@@ -111,17 +119,21 @@ async fn rolling_restart_under_load_fails_no_call() {
                 list.set(&draining);
                 load.wait_for_calls(200).await;
             }
+
             let id = servers[index].id.clone();
             servers[index].stop().await;
+
             // Without an announcement, the list contains the old address for a while.
             load.wait_for_calls(200).await;
             servers[index] = Server::start(&id).await;
             list.set(&instances(&servers));
         }
+
         wait_until("every instance is called", || {
             servers.iter().all(|server| server.calls() > 0)
         })
         .await;
+
         let calls = load.finish().await;
         println!(
             "announced {announced}: 0 of {calls} calls failed, {:?}",
@@ -156,6 +168,7 @@ async fn dead_instance_is_skipped() {
             &format!("grpc://{}", faulty_server::dead_address(2)),
         ),
     ]);
+
     let channel = list.channel(options());
     let client = Client::new(channel.clone());
     for _ in 0..50 {
@@ -201,6 +214,7 @@ async fn call_with_unknown_outcome_is_not_retried() {
     let server = Server::start("a").await;
     let list = List::of(&[server.instance(), faulty_server.instance()]);
     let client = Client::new(list.channel(options()));
+
     let mut lost = 0;
     for _ in 0..8 {
         if let Err(status) = client.call("Id").await {
@@ -211,6 +225,7 @@ async fn call_with_unknown_outcome_is_not_retried() {
             lost += 1;
         }
     }
+
     assert!(lost > 0);
     assert_eq!(faulty_server.requests(), lost, "each request was seen once");
     assert_eq!(
@@ -232,6 +247,7 @@ async fn repeated_call_prefers_another_instance() {
         balance,
         ..options()
     }));
+
     for _ in 0..20 {
         let used = UsedInstances::default();
         let first = client.call_with("Id", used.clone()).await.unwrap();
@@ -260,14 +276,17 @@ async fn deadline_covers_head_and_messages() {
             "{method}: {status:?}"
         );
     }
+
     // The server learns about the deadline and stops both calls.
     wait_until("the server stops the call", || server.running() == 0).await;
     assert!(channel.instances().iter().all(|view| view.in_flight == 0));
+
     let remaining = client.call("Timeout").await.unwrap();
     assert!(
         remaining.ends_with('u') || remaining.ends_with('m'),
         "the server should get the remaining time: {remaining:?}"
     );
+
     let never = CallOptions {
         limit: CallTimeout::Never,
         ..CallOptions::default()
@@ -279,6 +298,7 @@ async fn deadline_covers_head_and_messages() {
 async fn deadline_ends_a_response_that_always_has_data_ready() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("grpc://{}", listener.local_addr().unwrap());
+
     // Unlike a gRPC server, this one ignores the deadline.
     let _server = AbortOnDropHandle::new(spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
@@ -292,6 +312,7 @@ async fn deadline_ends_a_response_that_always_has_data_ready() {
         // Sends what was queued, until the client closes the connection.
         let _closed = connection.accept().await;
     }));
+
     let list = List::of(&[instance("a", &endpoint)]);
     let mut channel = list.channel(options());
     let request = http::Request::post("/test.Echo/Id").body(tonic::body::Body::empty());
@@ -299,6 +320,7 @@ async fn deadline_ends_a_response_that_always_has_data_ready() {
     body.frame().await.unwrap().unwrap();
     tokio::time::pause();
     tokio::time::advance(TIMEOUT).await;
+
     let error = body.frame().await.unwrap().unwrap_err();
     assert_eq!(error.code(), Code::DeadlineExceeded);
     assert_eq!(channel.instances()[0].in_flight, 0);
@@ -347,11 +369,13 @@ async fn failing_instance_is_ejected_by_its_outcomes() {
         Server::start("c").await,
     ];
     servers[1].fail(true);
+
     let list = List::of(&[
         servers[0].instance(),
         servers[1].instance(),
         servers[2].instance(),
     ]);
+
     let channel = list.channel(options());
     let client = Client::new(channel.clone());
     for _ in 0..60 {
@@ -373,6 +397,7 @@ async fn removed_instance_completes_running_calls() {
         let client = client.clone();
         async move { client.call("Wait").await }
     });
+
     wait_until("the call runs", || servers[0].running() == 1).await;
     list.set(&[servers[1].instance()]);
     wait_until("the new list is applied", || {
@@ -385,6 +410,7 @@ async fn removed_instance_completes_running_calls() {
         1,
         "the connection to the removed instance is closed"
     );
+
     servers[0].release();
     assert_eq!(pending.await.unwrap().unwrap(), "a");
 }
@@ -420,11 +446,13 @@ async fn call_waits_for_discovery_then_explains_the_failure() {
         async move { client.call("Id").await }
     });
     sleep(Duration::from_millis(20)).await;
+
     let mut draining = server.instance();
     list.set(&[draining.clone()]);
     assert_eq!(waiting_call.await.unwrap().unwrap(), "a");
     draining.status = InstanceStatus::Draining;
     list.set(&[draining]);
+
     let started = Instant::now();
     let status = loop {
         match client.call("Id").await {
@@ -433,6 +461,7 @@ async fn call_waits_for_discovery_then_explains_the_failure() {
         }
     };
     assert_eq!(status.code(), Code::Unavailable);
+
     let text = "service echo: NO_INSTANCE: none of 1 known instances is available: 1 not up";
     assert_eq!(status.message(), text);
 }
@@ -448,12 +477,14 @@ async fn instance_reporting_not_serving_gets_no_calls() {
         }),
         ..options()
     });
+
     let alive = || -> Vec<bool> {
         let views = channel.instances();
         views.iter().map(|view| view.alive).collect()
     };
     servers[0].set_serving(false);
     wait_until("the failed check is noticed", || alive() == [false, true]).await;
+
     let client = Client::new(channel.clone());
     for _ in 0..10 {
         assert_eq!(client.call("Id").await.unwrap(), "b");
@@ -471,6 +502,7 @@ async fn http_client_balances_and_checks_health() {
         servers[1].instance(),
         instance("dead", &dead),
     ]);
+
     let client = list.client(ChannelOptions {
         health: Some(health::Options {
             interval: Duration::from_millis(50),
@@ -478,6 +510,7 @@ async fn http_client_balances_and_checks_health() {
         }),
         ..options()
     });
+
     let get = |path: &'static str| {
         let client = client.clone();
         async move {
@@ -489,6 +522,7 @@ async fn http_client_balances_and_checks_health() {
             Ok::<_, Error>(String::from_utf8_lossy(&body).into_owned())
         }
     };
+
     let mut seen = [0, 0];
     for _ in 0..20 {
         match get("/id").await.unwrap().as_str() {
@@ -499,6 +533,7 @@ async fn http_client_balances_and_checks_health() {
     }
     assert!(seen.iter().all(|count| *count > 0), "{seen:?}");
     assert!(get("/timeout").await.unwrap().parse::<u64>().unwrap() > 0);
+
     wait_until("checks find the dead instance", || {
         let views = client.instances();
         views
@@ -515,9 +550,11 @@ async fn http_client_retries_only_safe_methods() {
     let mut faulty_server = hangs_up.instance();
     faulty_server.endpoints[0].scheme = crate::Scheme::Http;
     let list = List::of(&[server.instance(), faulty_server]);
+
     // Without ejection, both instances keep receiving calls.
     let mut options = options();
     options.balance.ejection = None;
+
     let client = list.client(options);
     let send = |method: http::Method| {
         let client = client.clone();
@@ -527,9 +564,11 @@ async fn http_client_retries_only_safe_methods() {
             client.send(request).await.map(|answer| answer.status())
         }
     };
+
     for _ in 0..10 {
         assert_eq!(send(http::Method::GET).await.unwrap(), 200);
     }
+
     let before = hangs_up.requests();
     let mut lost = 0;
     for _ in 0..10 {
@@ -569,6 +608,7 @@ async fn failed_request_bodies_do_not_eject_the_instance() {
         let _sent = client.send(request.unwrap()).await;
     }
     assert!(client.instances().iter().all(|view| !view.ejected));
+
     let server = Server::start("a").await;
     let channel = List::of(&[server.instance()]).channel(options());
     for _ in 0..10 {

@@ -50,21 +50,26 @@ async fn second_connection_opens_above_80_percent_and_closes_when_idle() {
     });
     let client = Client::new(channel.clone());
     client.call("Id").await.unwrap();
+
     let first = start_calls_in_turn(&channel, 9).await;
     assert_eq!(
         channel.connections(),
         1,
         "the ninth call found 80 % of the streams in use, not more"
     );
+
     // Calls beyond the capacity of two connections wait. No third connection is opened.
     let more = start_calls(&channel, 21);
     wait_until("both connections are full", || server.running() == 20).await;
     assert_eq!(channel.connections(), 2);
+
     for _ in 0..30 {
         server.release();
     }
+
     let answers = [first.join_all().await, more.join_all().await].concat();
     assert_eq!(answers, ["a"; 30]);
+
     let started = Instant::now();
     while channel.connections() > 1 {
         assert!(started.elapsed() < TIMEOUT);
@@ -79,6 +84,7 @@ async fn calls_without_a_deadline_use_as_many_connections_as_they_need() {
     let server = Server::start_with_streams("a", STREAMS).await;
     let list = List::of(&[server.instance()]);
     let channel = list.channel(options());
+
     let mut tasks = JoinSet::new();
     for number in 1..=50 {
         let client = Client::new(channel.clone());
@@ -89,6 +95,7 @@ async fn calls_without_a_deadline_use_as_many_connections_as_they_need() {
         tasks.spawn(async move { client.call_with("Wait", without_deadline).await.unwrap() });
         wait_until("the call is under way", || server.running() == number).await;
     }
+
     // Other calls need not wait.
     Client::new(channel.clone()).call("Id").await.unwrap();
     for _ in 0..50 {
@@ -113,6 +120,7 @@ async fn serve_one(listener: TcpListener, released: Arc<Semaphore>) {
     drop(listener);
     let mut builder = h2::server::Builder::new();
     builder.max_concurrent_streams(STREAMS);
+
     let mut connection = builder.handshake::<_, Bytes>(stream).await.unwrap();
     let mut calls = JoinSet::new();
     while let Some(Ok((_request, mut respond))) = connection.accept().await {
@@ -141,6 +149,7 @@ async fn first_connection_remains_when_a_second_is_refused() {
     let list = List::of(&[instance("a", &endpoint)]);
     let channel = list.channel(options());
     let calls = start_calls_in_turn(&channel, 15).await;
+
     released.add_permits(15);
     assert_eq!(calls.join_all().await, ["a"; 15]);
     assert_eq!(channel.connections(), 1);
@@ -161,10 +170,12 @@ async fn a_quiet_stream_is_pinged_after_5_minutes_and_fails_without_a_reply() {
     const EMPTY_SETTINGS: [u8; HEADER_LEN] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     const HEADERS: u8 = 1;
     const PING: u8 = 6;
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("grpc://{}", listener.local_addr().unwrap());
     let list = List::of(&[instance("a", &endpoint)]);
     let client = Client::new(list.channel(options()));
+
     let without_limit = CallOptions {
         limit: CallTimeout::Never,
         ..CallOptions::default()
@@ -172,9 +183,11 @@ async fn a_quiet_stream_is_pinged_after_5_minutes_and_fails_without_a_reply() {
     let call = AbortOnDropHandle::new(spawn(async move {
         client.call_with("Wait", without_limit).await
     }));
+
     let (mut stream, _) = listener.accept().await.unwrap();
     stream.write_all(&EMPTY_SETTINGS).await.unwrap();
     stream.read_exact(&mut [0; PREFACE_LEN]).await.unwrap();
+
     let mut next_frame = async || {
         let mut header = [0; HEADER_LEN];
         stream.read_exact(&mut header).await.unwrap();
@@ -183,8 +196,10 @@ async fn a_quiet_stream_is_pinged_after_5_minutes_and_fails_without_a_reply() {
         stream.read_exact(&mut payload).await.unwrap();
         kind
     };
+
     while next_frame().await != HEADERS {}
     tokio::time::pause();
+
     let end = Instant::now() + Duration::from_secs(300);
     while let Ok(kind) = timeout_at(end, next_frame()).await {
         assert_ne!(kind, PING);

@@ -97,6 +97,7 @@ impl Server {
             serving: AtomicBool::new(true),
             released: Semaphore::new(0),
         });
+
         let (stop, stopped) = oneshot::channel::<()>();
         let serve = builder
             .add_service(TestService::<false>(Arc::clone(&shared)))
@@ -104,6 +105,7 @@ impl Server {
             .serve_with_incoming_shutdown(TcpIncoming::from(listener), async {
                 let _dropped = stopped.await;
             });
+
         let task = spawn(async { serve.await.unwrap() });
         Self {
             id: id.to_owned(),
@@ -185,16 +187,19 @@ async fn answer(shared: Arc<Shared>, request: Request<Body>) -> Response<Body> {
         };
         return message(&[8, status]);
     }
+
     let running = Running::new(&shared);
     shared.calls.fetch_add(1, Ordering::SeqCst);
     if shared.failing.load(Ordering::SeqCst) {
         return Status::unavailable("this server is failing").into_http();
     }
+
     let timeout = request.headers().get("grpc-timeout").cloned();
     // Like real servers, read the request before responding.
     if let Err(error) = request.into_body().collect().await {
         return Status::cancelled(error.to_string()).into_http();
     }
+
     match method {
         "Throw" => Status::unknown("exception").into_http(),
         "Hang" => std::future::pending().await,

@@ -51,6 +51,7 @@ impl Fixture {
                 });
             }
         });
+
         let list = List::of(&[instance("a", &endpoint)]);
         let options = ChannelOptions {
             health: None,
@@ -110,6 +111,7 @@ async fn refusal_of_an_upload_is_read_although_the_server_has_closed() {
 #[tokio::test]
 async fn upload_continues_after_an_early_success() {
     const BYTES: usize = 16 << 20;
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let list = List::of(&[instance("a", &endpoint)]);
@@ -117,6 +119,7 @@ async fn upload_continues_after_an_early_success() {
         health: None,
         ..options()
     });
+
     let (mut stream, ()) = tokio::join!(
         async {
             let (mut stream, _) = listener.accept().await.unwrap();
@@ -130,6 +133,7 @@ async fn upload_continues_after_an_early_success() {
             assert_eq!(client.send(request.unwrap()).await.unwrap().status(), 202);
         },
     );
+
     let mut received = Vec::new();
     stream.read_to_end(&mut received).await.unwrap();
     assert_eq!(received.iter().filter(|byte| **byte == 0).count(), BYTES);

@@ -57,6 +57,7 @@ impl Peer {
                 accepted.try_send(exchange).unwrap();
             }
         });
+
         Self {
             channel: list.channel(options()),
             exchanges,
@@ -113,6 +114,7 @@ async fn headers_of_the_connection_are_left_out() {
         let call = peer.call(request.body(Body::empty()).unwrap());
         let (request, mut respond) = peer.accept().await;
         assert_eq!(request.uri(), "http://shop.example/a?b=c");
+
         let has = |name| request.headers().contains_key(name);
         assert!(has("x-kept") && !has("host") && !has("connection") && !has("upgrade"));
         assert_eq!(has("te"), is_kept);
@@ -143,6 +145,7 @@ async fn last_part_that_has_arrived_is_returned_after_the_deadline() {
 async fn upload_waits_for_the_server_and_arrives_whole() {
     const PART_BYTES: usize = 64 << 10;
     const PARTS: u8 = 100;
+
     let mut peer = Peer::start().await;
     let taken = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&taken);
@@ -152,11 +155,14 @@ async fn upload_waits_for_the_server_and_arrives_whole() {
     });
     let frames = parts.chain(stream::iter([Frame::trailers(trailers())]));
     let _call = peer.call(streaming(frames.map(Ok)));
+
     let (mut request, _respond) = peer.accept().await;
     sleep(SETTLE).await;
     assert!(taken.load(Ordering::SeqCst) < 5, "{taken:?}");
+
     let sent: Vec<_> = (0..PARTS).map(|number| vec![number; PART_BYTES]).collect();
     assert!(read_to_end(request.body_mut()).await.unwrap() == sent.concat());
+
     let received = request.body_mut().trailers().await.unwrap();
     assert_eq!(received, Some(trailers()));
 }
@@ -225,9 +231,11 @@ async fn call_that_is_cancelled_while_it_waits_for_a_stream_is_not_sent() {
         calls.push(peer.call(empty(path)));
         sleep(SETTLE).await;
     }
+
     let cancelled = calls.remove(2);
     cancelled.abort();
     cancelled.await.unwrap_err();
+
     let mut paths = Vec::new();
     for _ in &calls {
         let (request, mut respond) = peer.accept().await;

@@ -139,11 +139,13 @@ impl TlsServer {
         if scheme.is_grpc() {
             config.alpn_protocols = vec!["h2".into()];
         }
+
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("{}://{}", scheme.as_str(), listener.local_addr().unwrap());
         let calls = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&calls);
+
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
             let mut connections = JoinSet::new();
@@ -153,6 +155,7 @@ impl TlsServer {
                     let Ok(stream) = acceptor.accept(stream).await else {
                         return;
                     };
+
                     let io = TokioIo::new(stream);
                     let service = service_fn(|_: http::Request<Incoming>| {
                         calls.fetch_add(1, Ordering::SeqCst);
@@ -162,6 +165,7 @@ impl TlsServer {
                         };
                         async move { Ok::<_, std::convert::Infallible>(answer) }
                     });
+
                     // It does not matter how the client disconnects.
                     let _closed = match scheme.is_grpc() {
                         true => {
@@ -174,6 +178,7 @@ impl TlsServer {
                 });
             }
         });
+
         Self {
             instance: instance("a", &endpoint),
             calls,
@@ -207,6 +212,7 @@ async fn call(instance: &Instance, options: ChannelOptions) -> Result<String, St
             status.message().to_owned()
         });
     }
+
     let client: HttpClient = list.client(options);
     let request = http::Request::get("/").body(Empty::<Bytes>::new()).unwrap();
     let answer = client
@@ -241,6 +247,7 @@ async fn roots_can_be_given_as_text() {
     };
     let answer = call(&server.instance, trusting(&authority)).await;
     assert_eq!(answer.as_deref(), Ok("secret"));
+
     let error = call(&server.instance, trusting(&Authority::new()))
         .await
         .unwrap_err();
@@ -263,6 +270,7 @@ async fn certificate_of_an_unknown_root_is_rejected() {
                 "{scheme:?}: {error}"
             );
         }
+
         let named = other.trusted().roots.to_string();
         let error = call(&server.instance, with_tls(other.trusted())).await;
         assert!(error.unwrap_err().contains(&named), "{named}");
@@ -283,6 +291,7 @@ async fn certificate_for_another_name_is_rejected() {
             "{scheme:?}: {error}"
         );
         assert_eq!(server.calls(), 0);
+
         let named = |name: &str| {
             with_tls(TlsOptions {
                 server_name: Some(name.to_owned()),
@@ -291,6 +300,7 @@ async fn certificate_for_another_name_is_rejected() {
         };
         let answer = call(&server.instance, named("user.internal")).await;
         assert_eq!(answer.as_deref(), Ok("secret"), "{scheme:?}");
+
         let error = call(&server.instance, named("order.internal")).await;
         let error = error.unwrap_err();
         assert!(
@@ -330,6 +340,7 @@ async fn changed_files_are_reloaded() {
         )
         .await
     };
+
     let (of_old, of_new) = (start(&old).await, start(&new).await);
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
@@ -344,6 +355,7 @@ async fn changed_files_are_reloaded() {
         },
         HTTP2,
     );
+
     let connect = async |server: &TlsServer| {
         let endpoint = &server.instance.endpoints[0];
         let stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await;
@@ -351,6 +363,7 @@ async fn changed_files_are_reloaded() {
         let connected = tls.connect("127.0.0.1", stream).await;
         connected.map(drop).map_err(|error| error.to_string())
     };
+
     // Replaces a file atomically, as tools that renew certificates do.
     let replace = |name: &str, text: &[u8]| {
         fs::write(path("beside"), text).unwrap();
@@ -362,23 +375,28 @@ async fn changed_files_are_reloaded() {
             replace(name, &fs::read(by.dir.path().join(name)).unwrap());
         }
     };
+
     let error = connect(&of_old).await.unwrap_err();
     assert!(error.starts_with("cannot use "), "{error}");
     renew(&old, &["ca.pem", "caller.pem", "caller.key"]);
     assert_eq!(connect(&of_old).await, Ok(()));
+
     let refused = connect(&of_new).await.unwrap_err();
     assert!(
         refused.contains("not signed by an authority in"),
         "{refused}"
     );
+
     // If a file cannot be used, the previous configuration remains, whether it contains no
     // certificate or its new key is not there yet.
     replace("ca.pem", b"no certificate");
     assert_eq!(connect(&of_old).await, Ok(()));
+
     renew(&new, &["ca.pem", "caller.pem"]);
     assert_eq!(connect(&of_old).await, Ok(()));
     renew(&new, &["caller.pem", "caller.key"]);
     assert_eq!(connect(&of_new).await, Ok(()));
+
     let refused = connect(&of_old).await.unwrap_err();
     assert!(
         refused.contains("not signed by an authority in"),
@@ -394,6 +412,7 @@ async fn error_names_a_wrong_scheme() {
         (grpc.instance(), Scheme::Grpcs),
         (http.instance(), Scheme::Https),
     ];
+
     for (mut instance, scheme) in plain {
         instance.endpoints[0].scheme = scheme;
         let error = call(&instance, with_tls(authority.trusted()))
@@ -404,13 +423,16 @@ async fn error_names_a_wrong_scheme() {
             "{error}"
         );
     }
+
     let mut server = TlsServer::start(Scheme::Grpcs, &authority, &["127.0.0.1"]).await;
     server.instance.endpoints[0].scheme = Scheme::Grpc;
+
     let error = call(&server.instance, options()).await.unwrap_err();
     assert!(
         error.contains("the instance expects TLS, but its endpoint is registered as grpc://"),
         "{error}"
     );
+
     let mut server = TlsServer::start(Scheme::Https, &authority, &["127.0.0.1"]).await;
     server.instance.endpoints[0].scheme = Scheme::Grpcs;
     let error = call(&server.instance, with_tls(authority.trusted()))
@@ -447,6 +469,7 @@ async fn error_names_an_unusable_file() {
         roots: Roots::File(path.clone()),
         ..TlsOptions::default()
     });
+
     let list = List::of(std::slice::from_ref(&server.instance));
     let client = Client::new(list.channel(options));
     let call_error = async || client.call("Id").await.unwrap_err().message().to_owned();
@@ -454,9 +477,11 @@ async fn error_names_an_unusable_file() {
     let error = call_error().await;
     assert!(error.contains(&format!("cannot use {shown}: ")), "{error}");
     fs::write(&path, "").unwrap();
+
     let error = call_error().await;
     let expected = format!("cannot use {shown}: it has no certificate in PEM format");
     assert!(error.contains(&expected), "{error}");
+
     // The next connection reads the file again.
     fs::write(&path, authority.certificate.pem()).unwrap();
     assert_eq!(client.call("Id").await.unwrap(), "secret");
@@ -474,6 +499,7 @@ async fn health_checks_use_tls() {
             }),
             ..with_tls(authority.trusted())
         };
+
         let list = List::of(std::slice::from_ref(&server.instance));
         // Keep them: the health checks end when they are dropped.
         let (_channel, _client) = match scheme.is_grpc() {

@@ -79,6 +79,7 @@ impl RegistrationTask {
             if response.succeeded {
                 break;
             }
+
             let observed = desired.observed(&response);
             match desired.compare(&observed, &self.own_leases) {
                 KeyState::InSync => {
@@ -90,6 +91,7 @@ impl RegistrationTask {
                 }
                 KeyState::Conflict(_) | KeyState::OutOfSync => {}
             }
+
             response = with_timeout(
                 self.store
                     .kv
@@ -98,14 +100,17 @@ impl RegistrationTask {
             .await?;
             changed = response.succeeded;
         }
+
         if !response.succeeded {
             return Err(Failure::Store(StoreError::Answer {
                 code: Code::Aborted,
                 text: "the keys changed during every attempt to write them".to_owned(),
             }));
         }
+
         self.lease_with_keys = Some(lease);
         self.old_address_keys.clear();
+
         let revision = response.header.unwrap_or_default().revision;
         Ok(WriteResult {
             revision,

@@ -23,6 +23,7 @@ impl RegistrationTask {
             self.state.send_replace(RegistrationState::Draining);
             return;
         }
+
         self.state.send_modify(|state| {
             let since = match state {
                 RegistrationState::Registered {
@@ -34,6 +35,7 @@ impl RegistrationTask {
                     Instant::now()
                 }
             };
+
             *state = RegistrationState::Registered {
                 lease,
                 revision,
@@ -47,6 +49,7 @@ impl RegistrationTask {
         let last_error = failure.as_result().err();
         let Instance { service, id, .. } = &self.instance;
         debug!(%service, id, attempt, error = ?last_error, "registration failed, retrying");
+
         let state = if self.was_registered {
             let lost = match &*self.state.borrow() {
                 RegistrationState::Lost { since, .. } => *since,

@@ -96,6 +96,7 @@ impl RegistrationTask {
             attempt: 0,
             last_error: None,
         });
+
         let recoveries = store.status.borrow().recoveries;
         let task = Self {
             recoveries,
@@ -127,6 +128,7 @@ impl RegistrationTask {
                 break stop;
             }
         };
+
         let revoked = self.revoke_leases().await;
         // The caller may no longer be waiting for the reply.
         match stop {
@@ -168,6 +170,7 @@ impl RegistrationTask {
                     self.backoff.pause(&mut self.rng)
                 }
             };
+
             let mut until = Instant::now() + pause;
             loop {
                 match self.next_wakeup(until).await {
@@ -229,11 +232,13 @@ impl RegistrationTask {
         let ttl = i64::try_from(self.options.ttl.as_secs().max(1)).unwrap_or(i64::MAX);
         let granted = with_timeout(self.store.kv.lease_grant(request::grant(ttl))).await?;
         let lease = granted.id;
+
         if self.own_leases.len() == OWN_LEASES_MAX {
             let has_keys = self.own_leases.first() == self.lease_with_keys.as_ref();
             self.own_leases.remove(usize::from(has_keys));
         }
         self.own_leases.push(lease);
+
         let written = match self.write_keys(lease).await {
             Ok(written) => written,
             Err(failure) => {
@@ -245,6 +250,7 @@ impl RegistrationTask {
                 return Err(failure);
             }
         };
+
         let secs = u64::try_from(granted.ttl).unwrap_or(0).max(1);
         let keep_alive = KeepAlive::start(self.store.kv.clone(), lease, Duration::from_secs(secs));
         self.report_registered(lease, written.revision);
@@ -259,6 +265,7 @@ impl RegistrationTask {
     async fn keep_registered(&mut self, mut active: ActiveLease) -> Result<(), Stop> {
         self.was_registered = true;
         self.backoff.reset();
+
         // When to check next, and the callers that wait for the result.
         let mut next_check: Option<Instant> = None;
         let mut pending_replies: Vec<oneshot::Sender<Result<()>>> = Vec::new();
@@ -341,10 +348,12 @@ impl RegistrationTask {
         if lease.ttl < 0 {
             return Err(Failure::LeaseLost);
         }
+
         // A process that took the id from this registration may keep it.
         let may_take_over = std::mem::replace(&mut self.may_take_over, false);
         let written = self.write_keys(active.lease).await;
         self.may_take_over = may_take_over;
+
         let written = written?;
         active.watches = Some(written.watches);
         self.report_registered(active.lease, written.revision);
@@ -371,6 +380,7 @@ impl RegistrationTask {
     async fn wait_for_id(&mut self, conflict: ConflictingKey) -> Result<(), Stop> {
         count(&self.store.counters.conflicts);
         self.report_conflict(Instant::now(), conflict);
+
         // With the event, the instance is registered before callers notice that the other key was
         // deleted. If it was deleted before the watches began, the first check finds that.
         let mut watches = self.watch_keys(&self.desired_keys(0), 0).await.ok();
@@ -385,6 +395,7 @@ impl RegistrationTask {
                 }
                 wakeup = self.next_wakeup(until) => wakeup,
             };
+
             match wakeup {
                 Wakeup::Timer | Wakeup::StoreRecovered => {}
                 Wakeup::Updated(reply) => {
@@ -393,6 +404,7 @@ impl RegistrationTask {
                 }
                 Wakeup::Stop(stop) => return Err(stop),
             }
+
             let desired = self.desired_keys(0);
             match self.read_keys(&desired).await {
                 Ok(observed) => match desired.compare(&observed, &self.own_leases) {

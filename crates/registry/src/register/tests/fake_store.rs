@@ -179,6 +179,7 @@ impl Content {
                 unreachable!("the registry does not nest transactions")
             }
         };
+
         ResponseOp {
             response: Some(response),
         }
@@ -292,6 +293,7 @@ async fn forward_events(store: Arc<FakeStore>, request: WatchCreateRequest, to: 
         let _ = to.send(Err(error)).await;
         return;
     }
+
     let past_writes = request.start_revision - 1 - initial_revision;
     let mut next = usize::try_from(past_writes).unwrap_or_default();
     let (mut written, mut availability) =
@@ -301,6 +303,7 @@ async fn forward_events(store: Arc<FakeStore>, request: WatchCreateRequest, to: 
             let content = store.content.lock();
             (content.header(), content.history[next..].to_vec())
         };
+
         let mut events = Vec::new();
         for (key, kv) in writes {
             next += 1;
@@ -316,12 +319,14 @@ async fn forward_events(store: Arc<FakeStore>, request: WatchCreateRequest, to: 
             };
             events.push(Event::new(kind, &kv.unwrap_or(deleted).encode(), None));
         }
+
         if !events.is_empty() {
             let header = header.unwrap_or_default();
             if to.send(Ok(WatchResponse { header, events })).await.is_err() {
                 return;
             }
         }
+
         tokio::select! {
             _ = written.changed() => {}
             _ = availability.changed() => {
@@ -371,6 +376,7 @@ impl Kv for FakeKv {
         if *self.0.availability.borrow() == Availability::WithoutTxns {
             return Err(Error::Unreachable("refused".to_owned()));
         }
+
         self.0
             .call(|content| {
                 let succeeded = request.compare.iter().all(|compare| content.holds(compare));

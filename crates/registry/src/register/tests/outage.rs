@@ -169,11 +169,13 @@ async fn snapshot_is_up_to_date_after_an_outage_without_writes() {
 async fn instances_are_kept_after_a_restore_with_a_higher_revision() {
     let store = FakeStore::new();
     let registry = registry(&store);
+
     // No process registers this instance again.
     let kv = FakeKv(store.clone());
     kv.put(request::put("/services/user/1", "h:1"))
         .await
         .unwrap();
+
     let before = registry.instances(&service()).await.unwrap();
     assert_eq!(before.instances.len(), 1);
     store.set(Availability::Refused);
@@ -181,10 +183,12 @@ async fn instances_are_kept_after_a_restore_with_a_higher_revision() {
     store.restore_empty(1_000_000_000);
     store.set(Availability::Up);
     sleep(Duration::from_secs(10)).await;
+
     let after = registry.instances(&service()).await.unwrap();
     assert!(after.revision > 1_000_000_000 && after.stale);
     assert!(Arc::ptr_eq(&before.instances, &after.instances));
     sleep(RegistryOptions::default().keep_last).await;
+
     let later = registry.instances(&service()).await.unwrap();
     assert!(later.instances.is_empty() && !later.stale);
 }

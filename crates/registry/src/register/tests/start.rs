@@ -20,12 +20,14 @@ async fn conflict_found_after_an_outage_is_waited_for() {
     let registries = [registry(&store), registry(&store)];
     let holder = register(&registries[0], 1).await;
     store.set(Availability::Refused);
+
     let options = RegisterOptions {
         on_conflict: OnConflict::Fail,
         ..RegisterOptions::default()
     };
     let waiting = registries[1].register(instance(1), options).await.unwrap();
     store.set(Availability::Up);
+
     let is_conflict =
         |state: &RegistrationState| matches!(state, RegistrationState::Conflict { .. });
     waiting.state().wait_for(is_conflict).await.unwrap();
@@ -47,8 +49,10 @@ async fn restarted_instance_replaces_the_old_registration_unnoticed() {
         }
         least
     });
+
     let restarted = registries[1].register(instance(1), RegisterOptions::default());
     let restarted = restarted.await.unwrap();
+
     // The key is deleted, as when the lease of a killed instance expires.
     killed.deregister().await.unwrap();
     wait_until_registered(&restarted).await;
@@ -80,10 +84,12 @@ async fn deregistering_deletes_keys_of_an_earlier_lease() {
         let registration = registration.unwrap();
         wait_until_registered(&registration).await;
         store.set(Availability::Refused);
+
         let is_lost = |state: &RegistrationState| matches!(state, RegistrationState::Lost { .. });
         registration.state().wait_for(is_lost).await.unwrap();
         // The store grants new leases, but the keys cannot be attached to them.
         store.set(Availability::WithoutTxns);
+
         let back = Instant::now();
         while store.grants_since(back).len() < attempts {
             sleep(Duration::from_millis(10)).await;
@@ -122,6 +128,7 @@ async fn lease_with_less_than_a_second_left_is_not_replaced() {
     let registration = registration.unwrap();
     wait_until_registered(&registration).await;
     sleep(Duration::from_millis(100)).await;
+
     registration
         .update(|instance| instance.weight = 7)
         .await

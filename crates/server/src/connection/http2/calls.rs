@@ -137,12 +137,14 @@ impl<F: Future<Output = ()>> Calls<F> {
             slot_waker,
             waker,
         } = &mut self.slots[slot];
+
         // Reset before polling: a wake-up during the poll may be for an event that the call has not
         // seen.
         slot_waker.is_queued.store(false, Ordering::Release);
         let Some(running) = call else {
             return;
         };
+
         if let Poll::Ready(()) = running.as_mut().poll(&mut Context::from_waker(waker)) {
             *call = None;
             self.free_slots.push(slot);
@@ -177,6 +179,7 @@ mod tests {
         let (senders, receivers): (Vec<_>, Vec<_>) =
             (0..5).map(|_| oneshot::channel::<()>()).unzip();
         let mut calls = Calls::new();
+
         let ran = &ran;
         let call = |number, receiver: Option<oneshot::Receiver<()>>| async move {
             if let Some(receiver) = receiver {
@@ -187,8 +190,10 @@ mod tests {
         for (number, receiver) in receivers.into_iter().enumerate() {
             calls.push(call(number, Some(receiver)));
         }
+
         calls.run(&cx);
         assert!(ran.borrow().is_empty());
+
         let mut senders: Vec<_> = senders.into_iter().map(Some).collect();
         for number in [3, 0, 4] {
             senders[number].take().unwrap().send(()).unwrap();
@@ -196,10 +201,12 @@ mod tests {
         assert_eq!(task.0.load(Ordering::Relaxed), 1);
         calls.run(&cx);
         assert_eq!(*ran.borrow(), [3, 0, 4]);
+
         // Their slots are reused.
         for number in [5, 6, 7, 8] {
             calls.push(call(number, None));
         }
+
         calls.run(&cx);
         assert_eq!(*ran.borrow(), [3, 0, 4, 5, 6, 7, 8]);
         assert_eq!(calls.slots.len(), 6);
@@ -210,6 +217,7 @@ mod tests {
         let task = Arc::new(WakeCounter::default());
         let waker = Waker::from(task.clone());
         let cx = Context::from_waker(&waker);
+
         let polled = AtomicUsize::new(0);
         let mut calls = Calls::new();
         for _ in 0..10 {
@@ -219,6 +227,7 @@ mod tests {
                 Poll::Pending
             }));
         }
+
         for round in 1..=3 {
             calls.run(&cx);
             assert_eq!(polled.load(Ordering::Relaxed), 10 * round);
@@ -231,6 +240,7 @@ mod tests {
     #[tokio::test]
     async fn calls_beyond_the_cooperative_budget_are_not_polled() {
         const CALLS: usize = 1000;
+
         let (polled, ended) = (AtomicUsize::new(0), AtomicUsize::new(0));
         let mut calls = Calls::new();
         for _ in 0..CALLS {
@@ -247,6 +257,7 @@ mod tests {
                 ended.fetch_add(1, Ordering::Relaxed);
             });
         }
+
         poll_fn(|cx| {
             calls.run(cx);
             match ended.load(Ordering::Relaxed) {

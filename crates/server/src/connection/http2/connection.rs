@@ -51,6 +51,7 @@ where
             Event::Unresponsive
         }),
     ];
+
     let mut control_events = FuturesUnordered::from_iter(control_events);
     let mut calls = Calls::new();
     poll_fn(|cx| {
@@ -63,6 +64,7 @@ where
                 }
             }
         }
+
         // This also writes the responses of earlier calls.
         while let Poll::Ready(accepted) = connection.poll_accept(cx) {
             let Some(accepted) = accepted else {
@@ -71,6 +73,7 @@ where
             let (request, stream) = accepted?;
             calls.push(call(request.map(Incoming::new), stream));
         }
+
         // If a call sends something here, h2 wakes this task again.
         calls.run(cx);
         Poll::Pending

@@ -88,6 +88,7 @@ impl FrameParser {
             self.payload_left -= payload.len();
             return Some(FramePart::Payload(payload));
         }
+
         let part = take(data, FRAME_HEADER_LEN - self.header_len);
         self.header.0[self.header_len..][..part.len()].copy_from_slice(part);
         self.header_len += part.len();
@@ -151,6 +152,7 @@ mod tests {
             frame(HEADERS, &[7; 300]),
             frame(DATA, b"x"),
         ];
+
         let mut stream = PREFACE.to_vec();
         for (header, payload) in &frames {
             stream.extend(header.0);

@@ -83,6 +83,7 @@ impl Body for StreamData {
                 None => this.has_data_ended = true,
             }
         }
+
         let trailers = ready!(this.stream.poll_trailers(cx));
         Poll::Ready(trailers.map(|some| some.map(Frame::trailers)).transpose())
     }

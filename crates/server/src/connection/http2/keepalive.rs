@@ -45,14 +45,17 @@ impl Keepalive {
         if self.interval.is_zero() || self.timeout.is_zero() {
             return std::future::pending().await;
         }
+
         loop {
             self.clock.sleep(self.interval).await;
             if self.activity.take() {
                 continue;
             }
+
             // Fails if the previous ping has not been answered yet. Then this waits for that
             // answer.
             let _pending_ping = pings.send_ping(Ping::opaque());
+
             tokio::select! {
                 biased;
                 // An error ends the connection, which is handled elsewhere.
@@ -124,6 +127,7 @@ mod tests {
         let (ours, theirs) = tokio::io::duplex(4096);
         let (_requests, client) = h2::client::handshake(theirs).await.unwrap();
         let mut client = Box::pin(client);
+
         let activity = ActivityFlag::default();
         let mut served = Box::pin(serve(ours, activity.clone(), TIMEOUT));
         let both = async { tokio::join!(&mut served, &mut client) };
@@ -134,11 +138,13 @@ mod tests {
                 .is_err(),
             "the ping is unanswered"
         );
+
         activity.set();
         assert!(
             timeout(TIMEOUT, &mut served).await.is_err(),
             "the client was active"
         );
+
         let gone = timeout(2 * (INTERVAL + TIMEOUT), served).await;
         assert!(gone.is_ok(), "the client has been silent since");
     }

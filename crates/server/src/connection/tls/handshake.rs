@@ -104,6 +104,7 @@ impl Security {
                 (tls, Box::new(stream) as Box<dyn Stream>)
             }
         };
+
         let accepted = tls.accept(stream).await?;
         Ok(Opened {
             stream: accepted.stream,
@@ -143,6 +144,7 @@ fn log_refusal(refusal: &Refusal, remote: Remote, remote_addr: &str, server: &Se
         );
         return;
     }
+
     server.metrics.count_rejection(RejectReason::Handshake);
     tracing::warn!(
         remote_addr,

@@ -28,6 +28,7 @@ pub(super) async fn check(
             return Ok(());
         }
     }
+
     Err(Refusal::new(format!(
         "the certificate of the peer is not for its address {address}, but for the addresses {:?} and the names {:?}: \
          add the address to the certificate, or set --peer-skip-client-san-verification",

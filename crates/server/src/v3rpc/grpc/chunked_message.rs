@@ -159,6 +159,7 @@ mod tests {
             }
             .encode()
         });
+
         pb::RangeResponse {
             header: Some(pb::ResponseHeader {
                 revision: 300,
@@ -203,6 +204,7 @@ mod tests {
             check(range(lengths));
         }
         check(pb::RangeResponse::default());
+
         let op = |response| pb::ResponseOp {
             response: Some(response),
         };
@@ -211,6 +213,7 @@ mod tests {
             succeeded: false,
             responses: vec![op(OpResponse::ResponseRange(range(&[5, 100_000])))],
         };
+
         check(pb::TxnResponse {
             header: range(&[]).header,
             succeeded: true,

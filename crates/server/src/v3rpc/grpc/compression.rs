@@ -99,11 +99,13 @@ fn decompress(message: &[u8], max: usize) -> Result<Vec<u8>, Status> {
                 "grpc: failed to decompress the received message: {error}"
             ))
         })?;
+
     if length > max {
         return Err(Status::resource_exhausted(format!(
             "grpc: received message after decompression larger than max {max}"
         )));
     }
+
     let prefix = length_prefix::prefix(length)?;
     decompressed[..length_prefix::PREFIX_LEN].copy_from_slice(&prefix);
     Ok(decompressed)

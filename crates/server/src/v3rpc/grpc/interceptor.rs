@@ -135,6 +135,7 @@ impl Call {
         if rpc.learner == LearnerPolicy::Rejects && server.is_learner() {
             return Err(errors::NOT_SUPPORTED_FOR_LEARNER.into());
         }
+
         let version = match headers.get(&CLIENT_API_VERSION) {
             None => None,
             Some(value) => match std::str::from_utf8(value.as_bytes()) {
@@ -143,6 +144,7 @@ impl Call {
             },
         };
         server.metrics.rpc.client_request(rpc.kind, version);
+
         if self.lacks_leader() {
             return Err(errors::NO_LEADER.into());
         }
@@ -201,6 +203,7 @@ impl Drop for Call {
             .rpc
             .series(self.rpc_index)
             .record_end(code, took);
+
         let rpc = self.rpc();
         if rpc.kind == Kind::Unary && took > self.server.config.warning_unary_duration {
             tracing::warn!(
@@ -247,10 +250,12 @@ impl MeteredRequest {
         if counts.largest > max {
             return Err(message_too_large(counts.largest, max));
         }
+
         let metrics = &self.server.metrics;
         metrics
             .rpc
             .received(self.rpc_index, counts.messages, counts.bytes);
+
         if !self
             .reservation
             .try_resize(self.message_counter.incomplete_bytes())
@@ -258,6 +263,7 @@ impl MeteredRequest {
             metrics.count_rejection(RejectReason::RequestBytes);
             return Err(errors::TOO_MANY_REQUESTS.into());
         }
+
         if counts.messages > 0 || self.message_counter.incomplete_bytes() == 0 {
             self.deadline = None;
         }
@@ -296,11 +302,13 @@ impl Body for MeteredRequest {
                 .count_rejection(RejectReason::RequestBytes);
             return Poll::Ready(Some(Err(errors::DEADLINE_EXCEEDED.into())));
         };
+
         Poll::Ready(frame.map(|frame| {
             let frame = frame?;
             if let Some(data) = frame.data_ref() {
                 this.count(data)?;
             }
+
             match &mut this.decompressor {
                 None => Ok(frame),
                 Some(decompressor) => {
@@ -398,9 +406,11 @@ impl Body for MeteredResponse {
         if this.has_lost_leader(cx) {
             return Poll::Ready(Some(this.end(&errors::NO_LEADER.into())));
         }
+
         let Some(body) = &mut this.body else {
             return Poll::Ready(None);
         };
+
         let frame = ready!(Pin::new(body).poll_frame(cx));
         if let Some(Ok(frame)) = &frame {
             if let Some(data) = frame.data_ref() {

@@ -70,6 +70,7 @@ impl LargeResponse {
             );
             return Err(errors::TOO_MANY_REQUESTS.into());
         }
+
         let chunks = ChunkedMessage::encode(message)?;
         let rest = Unsent {
             chunks,

@@ -57,10 +57,12 @@ impl MessageCounter {
             let skipped = self.remaining.min(data.len());
             self.remaining -= skipped;
             data = &data[skipped..];
+
             let copied = (PREFIX_LEN - self.prefix_len).min(data.len());
             self.prefix[self.prefix_len..self.prefix_len + copied].copy_from_slice(&data[..copied]);
             self.prefix_len += copied;
             data = &data[copied..];
+
             if self.prefix_len == PREFIX_LEN {
                 let [_flags, length @ ..] = self.prefix;
                 self.length = u32::from_be_bytes(length) as usize;
@@ -87,6 +89,7 @@ mod tests {
             stream.extend((length as u32).to_be_bytes());
             stream.extend(vec![0xff; length]);
         }
+
         for step in 1..stream.len() + 1 {
             let mut counter = MessageCounter::default();
             let mut total = MessageCounts::default();
@@ -96,6 +99,7 @@ mod tests {
                 total.bytes += counts.bytes;
                 total.largest = total.largest.max(counts.largest);
             }
+
             let expected = MessageCounts {
                 messages: 5,
                 bytes: 308,

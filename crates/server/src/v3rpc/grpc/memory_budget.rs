@@ -49,6 +49,7 @@ impl Reservation {
             self.bytes = bytes;
             return true;
         }
+
         let additional = bytes - self.bytes;
         let before = used.fetch_add(additional, Ordering::Relaxed);
         let is_only_user = before == self.bytes;
@@ -56,6 +57,7 @@ impl Reservation {
             self.bytes = bytes;
             return true;
         }
+
         used.fetch_sub(additional, Ordering::Relaxed);
         false
     }

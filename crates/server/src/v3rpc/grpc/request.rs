@@ -66,6 +66,7 @@ impl<M: Message + Default> Stream for MessageStream<M> {
             if let Some(message) = this.buffer.next() {
                 return Poll::Ready(Some(decode(message)));
             }
+
             match ready!(Pin::new(&mut this.body).poll_frame(cx)) {
                 Some(frame) => {
                     if let Ok(data) = frame?.into_data() {
@@ -268,6 +269,7 @@ mod tests {
                 "failed to decode Protobuf message",
             ),
         ];
+
         for (message, text) in messages {
             let status = decode::<pb::PutRequest>(message.into()).unwrap_err();
             assert_eq!(status.code(), Code::Internal);

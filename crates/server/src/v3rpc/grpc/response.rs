@@ -126,6 +126,7 @@ impl Body for ResponseBody {
             Self::Trailers => (Ok(ok_trailers()), Self::End),
             Self::End => return Poll::Ready(None),
         };
+
         *self = next;
         Poll::Ready(Some(frame))
     }

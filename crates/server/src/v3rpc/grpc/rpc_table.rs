@@ -241,6 +241,7 @@ mod tests {
         ] {
             declared.extend(declarations(text));
         }
+
         let mut listed: Vec<_> = RPCS
             .iter()
             .map(|rpc| {
@@ -248,9 +249,11 @@ mod tests {
                 (path, rpc.kind.label())
             })
             .collect();
+
         declared.sort();
         listed.sort();
         assert_eq!(listed, declared);
+
         for (index, rpc) in RPCS.iter().enumerate() {
             let path = format!("/{}/{}", rpc.service.name(), rpc.method);
             assert_eq!(find_index(&path), Some(index));

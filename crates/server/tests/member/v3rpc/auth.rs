@@ -20,11 +20,13 @@ async fn authentication_is_disabled() {
         .into_inner();
     assert_eq!((status.enabled, status.auth_revision), (false, 1));
     assert_eq!(status.header.unwrap().revision, 1);
+
     fixture
         .auth()
         .auth_disable(pb::AuthDisableRequest {})
         .await
         .unwrap();
+
     let refused = fixture
         .auth()
         .authenticate(pb::AuthenticateRequest::default())
@@ -54,12 +56,14 @@ async fn enable(fixture: &MemberFixture) -> Result<String, Status> {
         ..Default::default()
     })
     .await?;
+
     auth.user_grant_role(pb::AuthUserGrantRoleRequest {
         user: root(),
         role: root(),
     })
     .await?;
     auth.auth_enable(pb::AuthEnableRequest {}).await?;
+
     let login = pb::AuthenticateRequest {
         name: root(),
         password: "secret".into(),
@@ -79,6 +83,7 @@ async fn users_and_recent_tokens_survive_a_restart() {
         Code::InvalidArgument,
         "etcdserver: user name is empty",
     );
+
     fixture
         .kv()
         .put(with_token(&token, put("k", "v")))
@@ -107,6 +112,7 @@ async fn member_compacts_without_credentials() {
             .await
             .unwrap();
     }
+
     let old = || {
         with_token(
             &token,
@@ -116,6 +122,7 @@ async fn member_compacts_without_credentials() {
             },
         )
     };
+
     let refusal = with_timeout(async {
         loop {
             match fixture.kv().range(old()).await {

@@ -13,6 +13,7 @@ async fn invalid_member_changes_are_rejected() {
         peer_urls: urls.iter().map(|&url| url.to_owned()).collect(),
         is_learner: false,
     };
+
     for bad in [&[][..], &["nonsense"], &["http://127.0.0.1:1/path"]] {
         let refused = cluster.member_add(add(bad)).await;
         assert_error(
@@ -21,26 +22,31 @@ async fn invalid_member_changes_are_rejected() {
             "etcdserver: given member URLs are invalid",
         );
     }
+
     let taken = cluster.member_add(add(&["http://localhost:2380"])).await;
     assert_error(
         taken,
         Code::FailedPrecondition,
         "etcdserver: Peer URLs already exists",
     );
+
     let unknown = cluster
         .member_remove(pb::MemberRemoveRequest { id: 9 })
         .await;
     assert_error(unknown, Code::NotFound, "etcdserver: member not found");
+
     let unknown = cluster
         .member_promote(pb::MemberPromoteRequest { id: 9 })
         .await;
     assert_error(unknown, Code::NotFound, "etcdserver: member not found");
+
     let update = pb::MemberUpdateRequest {
         id: 9,
         peer_urls: vec!["http://127.0.0.1:9".to_owned()],
     };
     let unknown = cluster.member_update(update).await;
     assert_error(unknown, Code::NotFound, "etcdserver: member not found");
+
     let last = pb::MemberRemoveRequest {
         id: fixture.member.id(),
     };

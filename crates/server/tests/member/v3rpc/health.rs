@@ -21,8 +21,10 @@ async fn only_the_whole_member_has_a_health_status() {
         .unwrap()
         .into_inner();
     assert_eq!(healthy.status(), ServingStatus::Serving);
+
     let unknown = fixture.health().check(service("other")).await;
     assert_error(unknown, Code::NotFound, "unknown service");
+
     let mut watched = fixture
         .health()
         .watch(service(""))

@@ -78,6 +78,7 @@ async fn renewals_are_answered_in_order_with_zero_for_unknown_leases() {
             .await
             .unwrap();
     }
+
     let answers = renew(&fixture, &[3, 9, 1, 3]).await;
     let pairs: Vec<_> = answers
         .iter()
@@ -124,6 +125,7 @@ async fn remaining_ttl_survives_a_restart() {
     let fixture = MemberFixture::start_with(|config| config.engine = Default::default()).await;
     fixture.lease().lease_grant(grant(5, 60)).await.unwrap();
     fixture.lease().lease_grant(grant(6, 60)).await.unwrap();
+
     // Wait until some of the TTL has passed.
     with_timeout(async {
         while time_to_live(&fixture, 5).await.ttl > 57 {
@@ -132,6 +134,7 @@ async fn remaining_ttl_survives_a_restart() {
     })
     .await;
     renew(&fixture, &[6]).await;
+
     let dir = fixture.stop().await;
     let fixture = MemberFixture::start_in(dir, |config| config.engine = Default::default()).await;
     // Lease 6 is read first, so that a delay between the two reads does not matter.
@@ -139,6 +142,7 @@ async fn remaining_ttl_survives_a_restart() {
     let shown = time_to_live(&fixture, 5).await;
     assert!(shown.ttl <= 58 && shown.ttl < renewed.ttl, "{shown:?}");
     assert_eq!(shown.granted_ttl, 60);
+
     for id in [6, 5] {
         assert_eq!(renew(&fixture, &[id]).await[0].ttl, 60);
     }

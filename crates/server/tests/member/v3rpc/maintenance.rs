@@ -9,6 +9,7 @@ use crate::fixture::{MemberFixture, assert_error, with_timeout};
 async fn status_describes_the_member() {
     let fixture = MemberFixture::start().await;
     fixture.put("a", "1").await;
+
     let status = fixture
         .maintenance()
         .status(pb::StatusRequest {})
@@ -20,6 +21,7 @@ async fn status_describes_the_member() {
         (status.version.as_str(), status.storage_version.as_str()),
         ("3.7.1", "3.7.0")
     );
+
     assert_eq!(
         (status.leader, status.is_learner),
         (fixture.member.id(), false)
@@ -38,6 +40,7 @@ async fn downgrade_is_validated_but_not_executed() {
         action: action.into(),
         version: version.to_owned(),
     };
+
     let mut maintenance = fixture.maintenance();
     with_timeout(async {
         let decided = || downgrade(DowngradeAction::Cancel, "");
@@ -46,26 +49,31 @@ async fn downgrade_is_validated_but_not_executed() {
         }
     })
     .await;
+
     for version in ["3.6", "3.6.0"] {
         let valid = maintenance
             .downgrade(downgrade(DowngradeAction::Validate, version))
             .await;
         assert_eq!(valid.unwrap().into_inner().version, "3.7");
     }
+
     let refused = maintenance
         .downgrade(downgrade(DowngradeAction::Validate, "3.5"))
         .await;
     let text = "etcdserver: invalid downgrade target version";
     assert_error(refused, Code::InvalidArgument, text);
+
     let refused = maintenance
         .downgrade(downgrade(DowngradeAction::Validate, "x"))
         .await;
     let text = "etcdserver: wrong downgrade target version format";
     assert_error(refused, Code::InvalidArgument, text);
+
     let refused = maintenance
         .downgrade(downgrade(DowngradeAction::Enable, "3.6"))
         .await;
     assert_eq!(refused.unwrap_err().code(), Code::Unimplemented);
+
     let unknown = pb::DowngradeRequest {
         action: 9,
         version: "3.6".to_owned(),

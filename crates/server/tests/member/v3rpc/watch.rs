@@ -69,19 +69,23 @@ async fn events_have_a_header_with_their_revision() {
     assert_eq!(created.watch_id, 0);
     assert_eq!(created.header.unwrap().revision, 1);
     assert_eq!(created.header.unwrap().member_id, fixture.member.id());
+
     fixture.put("a", "1").await;
     let response = stream.next().await;
     assert_eq!(response.header.unwrap().revision, 2);
+
     let event = &response.events[0];
     assert_eq!(
         (event.kind(), event.kv().unwrap().value()),
         (EventType::Put, "1".into())
     );
+
     let delete = pb::DeleteRangeRequest {
         key: "a".into(),
         ..Default::default()
     };
     fixture.kv().delete_range(delete).await.unwrap();
+
     let response = stream.next().await;
     assert_eq!(response.events[0].kind(), EventType::Delete);
 }
@@ -109,17 +113,20 @@ async fn compaction_cancels_a_watch_of_compacted_revisions() {
     for value in ["1", "2", "3"] {
         fixture.put("a", value).await;
     }
+
     let compact = pb::CompactionRequest {
         revision: 4,
         physical: false,
     };
     fixture.kv().compact(compact).await.unwrap();
+
     let mut stream = Stream::open(&fixture).await;
     let from = pb::WatchCreateRequest {
         start_revision: 2,
         ..watch("a")
     };
     stream.create(from).await;
+
     let response = stream.next().await;
     assert!(response.canceled);
     assert_eq!(
@@ -153,6 +160,7 @@ async fn large_response_is_fragmented_if_requested() {
         range_end: vec![0].into(),
         ..watch("k")
     };
+
     // Each value is slightly smaller than a request may be, so a response with both exceeds the
     // limit.
     for key in ["k1", "k2"] {
@@ -163,6 +171,7 @@ async fn large_response_is_fragmented_if_requested() {
             .unwrap();
     }
     stream.create(fragmented).await;
+
     let (mut events, mut fragments) = (0, Vec::new());
     while events < 2 {
         let response = stream.next().await;
@@ -194,15 +203,18 @@ async fn slow_stream_does_not_delay_others() {
     let fixture = MemberFixture::start().await;
     let mut slow = Stream::open(&fixture).await;
     slow.create(watch("k")).await;
+
     let value = "v".repeat(100 << 10);
     // Far more than the buffers of the connection can hold, and the client does not read yet.
     for _ in 0..100 {
         fixture.put("k", &value).await;
     }
+
     let mut quick = Stream::open(&fixture).await;
     quick.create(watch("other")).await;
     fixture.put("other", "1").await;
     assert_eq!(quick.next().await.events.len(), 1);
+
     let mut seen = 0;
     while seen < 100 {
         seen += slow.next().await.events.len();
@@ -215,8 +227,10 @@ async fn slow_stream_does_not_delay_others() {
 async fn streams_of_one_connection_get_their_own_responses() {
     const STREAMS: i64 = 40;
     const PUTS: usize = 30;
+
     let fixture = MemberFixture::start().await;
     fixture.put("k", "before").await;
+
     let mut streams = Vec::new();
     for number in 0..STREAMS {
         let mut stream = Stream::open(&fixture).await;
@@ -228,15 +242,18 @@ async fn streams_of_one_connection_get_their_own_responses() {
         stream.create(request).await;
         streams.push(stream);
     }
+
     for number in 0..PUTS {
         fixture.put("k", &number.to_string()).await;
         fixture.put("other", &number.to_string()).await;
     }
+
     for (number, stream) in (0..STREAMS).zip(&mut streams) {
         let (key, before) = match number % 5 {
             0 => ("other", None),
             _ => ("k", Some("before".to_owned())),
         };
+
         let (mut values, mut previous) = (Vec::new(), Vec::new());
         while values.len() < PUTS {
             let response = stream.next().await;
@@ -248,8 +265,10 @@ async fn streams_of_one_connection_get_their_own_responses() {
                 previous.push(event.prev_kv().map(|kv| kv.value()));
             }
         }
+
         let put = |number: usize| bytes::Bytes::from(number.to_string());
         assert_eq!(values, (0..PUTS).map(put).collect::<Vec<_>>());
+
         let expected = std::iter::once(before.map(Into::into))
             .chain((0..PUTS - 1).map(|number| Some(put(number))))
             .map(|value| value.filter(|_| number % 3 == 0));
@@ -261,16 +280,19 @@ async fn streams_of_one_connection_get_their_own_responses() {
 #[tokio::test]
 async fn accumulated_events_arrive_complete_and_in_order() {
     const PUTS: i64 = 300;
+
     let fixture = MemberFixture::start().await;
     let mut stream = Stream::open(&fixture).await;
     for key in ["k", "l"] {
         stream.create(watch(key)).await;
     }
+
     let value = "v".repeat(1000);
     let put = |number: i64| put(if number % 2 == 0 { "k" } else { "l" }, &value);
     for number in 0..PUTS {
         fixture.kv().put(put(number)).await.unwrap();
     }
+
     let mut next = [2, 3];
     while next.iter().min() < Some(&(PUTS + 2)) {
         let response = stream.next().await;

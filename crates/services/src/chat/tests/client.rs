@@ -70,6 +70,7 @@ impl Client {
     pub(super) async fn say_numbers(self, numbers: std::ops::Range<u32>) {
         let Self { input, output } = self;
         let reading = AbortOnDropHandle::new(spawn(output.for_each(async |_message| {})));
+
         for number in numbers {
             let text = number.to_string();
             let message = Message {
@@ -81,6 +82,7 @@ impl Client {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         drop(input);
+
         // The stream ends when the room has all messages.
         reading.await.unwrap();
     }

@@ -35,6 +35,7 @@ async fn invalid_messages_end_the_stream_with_their_reason() {
     if let Some(Frame::Join(join)) = &mut long_join.frame {
         join.room = long_name.clone();
     }
+
     let invalid = Code::InvalidArgument;
     let cases: [(Message, &Reason, Code); 12] = [
         (message("r", "a", "", ""), &EMPTY_MESSAGE, invalid),
@@ -58,6 +59,7 @@ async fn invalid_messages_end_the_stream_with_their_reason() {
         (long_join, &INVALID_ROOM, invalid),
         (join("\t", None), &INVALID_SENDER, invalid),
     ];
+
     for (message, reason, code) in cases {
         let mut client = Client::connect(&service);
         client.send(message).await;

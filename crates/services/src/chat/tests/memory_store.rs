@@ -69,9 +69,11 @@ impl Content {
             assert_eq!(request.sort_target(), SortTarget::Create);
             kvs.sort_by_key(|kv| kv.create_revision);
         }
+
         if request.limit > 0 {
             kvs.truncate(usize::try_from(request.limit).unwrap());
         }
+
         let encode = |kv: &KeyValueView| match request.keys_only {
             true => KeyValueView {
                 value: Bytes::new(),
@@ -80,6 +82,7 @@ impl Content {
             .encode(),
             false => kv.encode(),
         };
+
         RangeResponse {
             header: Some(self.header()),
             kvs: kvs.into_iter().map(encode).collect(),
@@ -122,6 +125,7 @@ impl Content {
             }
             Some(Request::RequestTxn(_)) | None => unreachable!("chat does not nest transactions"),
         };
+
         ResponseOp {
             response: Some(response),
         }
@@ -156,6 +160,7 @@ impl Content {
             true => request.success,
             false => request.failure,
         };
+
         let has_lease = |op: &RequestOp| match &op.request {
             Some(Request::RequestPut(put)) => self.leases.contains_key(&put.lease),
             _ => true,
@@ -163,6 +168,7 @@ impl Content {
         if !ops.iter().all(has_lease) {
             return Err(errors::LEASE_NOT_FOUND.into());
         }
+
         let writes = |op: &RequestOp| !matches!(op.request, Some(Request::RequestRange(_)));
         let is_write = ops.iter().any(writes);
         let revision = self.revision + 1;
@@ -263,6 +269,7 @@ async fn forward_events(connection: Connection, request: WatchCreateRequest, to:
             });
             (content.header(), new.cloned().collect::<Vec<_>>())
         };
+
         next = next.max(header.revision + 1);
         if !puts.is_empty() {
             let events = puts.iter();
@@ -272,6 +279,7 @@ async fn forward_events(connection: Connection, request: WatchCreateRequest, to:
                 return;
             }
         }
+
         tokio::select! {
             biased;
             () = to.closed() => return,

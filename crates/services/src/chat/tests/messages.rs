@@ -39,6 +39,7 @@ async fn a_client_resumes_without_gap_or_repetition() {
     let mut reader = Client::join(&second, "bob", None).await;
     let sending = spawn(sender.say_numbers(0..600));
     let mut seen = reader.texts(100).await;
+
     // Clients vanish at any time, and join again at any process.
     for round in 0..5 {
         let last_seq = reader.next_text().await;
@@ -49,6 +50,7 @@ async fn a_client_resumes_without_gap_or_repetition() {
         reader = Client::join(service, "bob", Some(last_seq.seq)).await;
         seen.extend(reader.texts(60).await);
     }
+
     let rest = 600 - seen.len();
     seen.extend(reader.texts(rest).await);
     assert_eq!(seen, numbers(0..600));
@@ -66,10 +68,12 @@ async fn a_message_that_is_sent_again_appears_once() {
         acks.push(alice.next_ack().await);
     }
     assert_eq!(acks[0], acks[1]);
+
     // Ids of other senders are independent.
     let bob = Client::join(&service(&store), "bob/alice", None).await;
     bob.say("again").await;
     bob.say("last").await;
+
     let senders: Vec<_> = [reader.next_text().await, reader.next_text().await]
         .into_iter()
         .map(|message| (message.from, message.text))
@@ -84,6 +88,7 @@ async fn rooms_are_separate() {
     let store = MemoryStore::new();
     let service = service(&store);
     let mut reader = Client::join(&service, "reader", None).await;
+
     for room in ["hall/messages", "hall%2Fmessages", "other", "hall"] {
         let client = Client::connect(&service);
         client
@@ -94,6 +99,7 @@ async fn rooms_are_separate() {
                 ..Message::default()
             })
             .await;
+
         let mut client = client;
         let message = client.next_text().await;
         assert_eq!((&*message.room, message.text), (room, format!("to {room}")));
@@ -110,11 +116,13 @@ async fn a_room_keeps_its_last_messages() {
     let sender = Client::join(&service, "alice", None).await;
     sender.say_numbers(0..count).await;
     assert_eq!(store.count("/messages/"), HISTORY_MAX);
+
     let mut reader = Client::join(&service, "bob", Some(0)).await;
     let notice = reader.next().await.frame;
     let Some(Frame::Join(notice)) = notice else {
         panic!("no notice about the missing messages: {notice:?}");
     };
+
     let first = reader.next_text().await;
     assert_eq!(first.text, "201");
     assert!(

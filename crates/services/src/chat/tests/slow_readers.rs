@@ -54,8 +54,10 @@ async fn the_oldest_messages_are_dropped_with_a_notice() {
         }
     };
     assert_eq!(before, numbers(0..before.len() as u32));
+
     let first = slow.next_text().await;
     assert!(first.seq > skipped_to);
+
     let first: u32 = first.text.parse().unwrap();
     assert_eq!(
         u64::from(first) - before.len() as u64,
@@ -63,6 +65,7 @@ async fn the_oldest_messages_are_dropped_with_a_notice() {
     );
     // 64 messages, and those of the last second.
     assert!(first >= MESSAGES - 64 - 21, "{first}");
+
     let rest = slow.texts((MESSAGES - first - 1) as usize).await;
     assert_eq!(rest, numbers(first + 1..MESSAGES));
 }

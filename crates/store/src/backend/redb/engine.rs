@@ -57,6 +57,7 @@ impl Redb {
             new.promote()?;
             return Ok(new);
         }
+
         // Lock first, then remove leftovers: they may belong to another process that is still
         // running.
         let file = disk.open(&path, OpenMode::Write);
@@ -85,9 +86,11 @@ impl Redb {
         if !is_ours {
             return Err(locked(&path));
         }
+
         let len = file
             .len()
             .map_err(|error| directory::io_error(&path, error))?;
+
         let dir = path.parent().unwrap_or(&path).to_owned();
         let storage = Storage::new(file, Arc::clone(disk), dir, is_promoted);
         let database = open_database(&storage, len > 0).map_err(|error| fatal(&path, error))?;
@@ -101,6 +104,7 @@ impl Redb {
             storage,
             database,
         };
+
         open.update_physical_size()?;
         Ok(open)
     }
@@ -134,6 +138,7 @@ impl Redb {
     fn commit(&self, changes: &[Change]) -> Result<Usage, ::redb::Error> {
         let mut transaction = self.database.begin_write()?;
         transaction.set_durability(Durability::Immediate)?;
+
         let mut usage = *self.usage.lock();
         {
             let mut tables = Tables::new(&transaction);
@@ -148,6 +153,7 @@ impl Redb {
                 blocks::write(transaction.open_table(blocks::TABLE)?, records, &mut usage)?;
             }
         }
+
         usage.write(&transaction)?;
         transaction.commit()?;
         Ok(usage)
@@ -232,6 +238,7 @@ impl<'a> Tables<'a> {
             Some(table) => table,
             None => slot.insert(self.transaction.open_table(table(bucket))?),
         };
+
         let old = match change {
             Change::Put(_, _, value) => {
                 usage.add(change.bytes());
@@ -284,12 +291,14 @@ fn init_tables(database: &Database) -> Result<(Usage, bool), ::redb::Error> {
             Err(error) => Err(error.into()),
         };
     }
+
     for bucket in Bucket::ALL {
         match bucket {
             Bucket::Key => drop(transaction.open_table(blocks::TABLE)?),
             _ => drop(transaction.open_table(table(bucket))?),
         }
     }
+
     let usage = Usage::default();
     usage.write(&transaction)?;
     transaction.commit()?;
@@ -315,6 +324,7 @@ pub(super) fn create_new(
 /// Converts an error of redb, by what the operator can do about it.
 pub(super) fn fatal(path: &Path, error: impl Into<::redb::Error>) -> Fatal {
     use ::redb::Error;
+
     let damaged = |what: String| Fatal::Damaged {
         path: path.to_owned(),
         what,

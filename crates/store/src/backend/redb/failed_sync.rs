@@ -53,17 +53,21 @@ pub(super) fn rewrite_if_unsynced(
     if !disk.exists(&marker_path) {
         return Ok(file);
     }
+
     let failed = |error| directory::io_error(path, error);
     // Another process that has the file open may write to it.
     if !file.try_lock().map_err(failed)? {
         return Err(locked(path));
     }
+
     tracing::warn!(
         path = %path.display(),
         "an earlier sync of the database file has failed: copying it to a new file"
     );
+
     // An earlier copy may have filled the disk.
     remove_leftovers(disk, dir)?;
+
     let (new, new_path) = create_new(disk, dir)?;
     copy(&*file, &*new).map_err(|error| directory::io_error(&new_path, error))?;
     directory::rename_durably(disk.as_ref(), &new_path, path)?;

@@ -82,6 +82,7 @@ impl Sled {
             new.promote()?;
             return Ok(new);
         }
+
         let file_set = current_file_set(disk.as_ref(), &root)?;
         // Lock first, then remove leftovers: they may belong to another process that is still
         // running.
@@ -115,12 +116,14 @@ impl Sled {
         let Some(real) = disk.real_path(&dir) else {
             return Err(Fatal::Engine("sled runs only on a real disk".to_owned()));
         };
+
         disk.create_dir_all(&dir)
             .map_err(|error| directory::io_error(&dir, error))?;
         let database = open_files(&real).map_err(|error| open_error(&dir, error))?;
         let data = database.open_tree(DATA).map_err(fatal)?;
         let batch_counter = BatchCounter::open(disk.as_ref(), &dir)?;
         let usage = usage::verify(&data, &batch_counter, &dir)?;
+
         database.drop_tree(SPILLED).map_err(fatal)?;
         let spilled = database.open_tree(SPILLED).map_err(fatal)?;
         let open = Self {
@@ -137,6 +140,7 @@ impl Sled {
                 number: file_set,
             },
         };
+
         open.flush()?;
         Ok(open)
     }
@@ -158,6 +162,7 @@ impl Sled {
         let mut batch = sled::Batch::default();
         let mut usage = *self.usage.lock();
         usage.batches += 1;
+
         for change in changes {
             let (bucket, key) = change.key();
             let key = prefixed_key(bucket, key);
@@ -171,6 +176,7 @@ impl Sled {
                     0
                 }
             };
+
             let stored = match seen.entry(key) {
                 Entry::Occupied(entry) => &mut entry.into_mut().1,
                 Entry::Vacant(entry) => {
@@ -185,6 +191,7 @@ impl Sled {
             usage.bytes = usage.bytes + taken - std::mem::replace(stored, taken);
         }
         batch.insert(&usage::USAGE_KEY, &usage.encode());
+
         let preimages = seen
             .into_iter()
             .map(|(key, (preimage, _))| (key, preimage))

@@ -74,6 +74,7 @@ impl SyncedFiles {
             .list(dir)
             .map_err(|error| directory::io_error(dir, error))?;
         let present: BTreeSet<_> = names.iter().map(|name| dir.join(name)).collect();
+
         let mut any = false;
         for path in present.difference(&self.synced) {
             any = true;
@@ -83,6 +84,7 @@ impl SyncedFiles {
                 synced => synced.map_err(|error| directory::io_error(path, error))?,
             }
         }
+
         if any {
             disk.sync_dir(dir)
                 .map_err(|error| directory::io_error(dir, error))?;

@@ -156,6 +156,7 @@ impl Preimages {
                 found.insert(key, decode(&preimage));
             }
         }
+
         let mut added = 0;
         for ((key, changed), preimage) in self.entries.range(entry_bounds(from, last)) {
             if *changed <= version || found.contains_key(key) {
@@ -168,6 +169,7 @@ impl Preimages {
             added += 1;
             found.insert(key.clone(), preimage.clone());
         }
+
         while found.len() > count_max {
             found.pop_last();
             all = false;
@@ -337,6 +339,7 @@ mod tests {
             let second = preimages.open_view();
             change(&mut preimages, &["a", "a\0"], Some("1"));
             change(&mut preimages, &["a"], Some("2"));
+
             let third = preimages.open_view();
             assert_eq!(get(&preimages, "a", first), Some(None));
             assert_eq!(get(&preimages, "a", second), Some(Some("1".into())));
@@ -347,6 +350,7 @@ mod tests {
                 all(&preimages, first, 9),
                 (vec![key("a"), key("a\0"), key("b")], true)
             );
+
             assert_eq!(
                 all(&preimages, first, 2),
                 (vec![key("a"), key("a\0")], false)
@@ -409,14 +413,17 @@ mod tests {
         ]
         .map(PrefixedKey::from_static)
         .to_vec();
+
         let spilled: Vec<_> = keys
             .iter()
             .flat_map(|key| [0, 1, u64::MAX].map(|version| spilled_key(key, version)))
             .collect();
         assert!(spilled.is_sorted());
+
         for (key, triple) in keys.iter().zip(spilled.chunks(3)) {
             assert_eq!(split_spilled(&triple[1]), (key.clone(), 1));
         }
+
         let preimages = [None, Some(Bytes::new()), Some(Bytes::from("x"))];
         assert_eq!(
             preimages.clone().map(|preimage| decode(&encode(&preimage))),

@@ -124,11 +124,13 @@ pub(super) fn verify(
     if recorded.batches < batch_counter.batches() {
         return Err(damaged(dir, "the last batches are missing"));
     }
+
     let mut found = 0;
     for pair in data.range(..USAGE_KEY) {
         let (key, value) = pair.map_err(|error| open_error(dir, error))?;
         found += pair_bytes(&key[1..], &value);
     }
+
     if found != recorded.bytes {
         return Err(damaged(
             dir,

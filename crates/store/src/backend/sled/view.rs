@@ -52,6 +52,7 @@ impl SledView {
                 break;
             }
         }
+
         let upper = last.as_ref().map_or(Bound::Excluded(to), Bound::Included);
         let preimages = self.sled.preimages.read();
         let (changed, all) = preimages.range(from, upper, self.version, CHUNK_PAIRS)?;
@@ -62,6 +63,7 @@ impl SledView {
         if let Some(last) = &last {
             present.retain(|(key, _)| key <= last);
         }
+
         // If a key has a preimage, that is its value in this view. It may say that the key did not
         // exist.
         present.retain(|(key, _)| !changed.contains_key(key));
@@ -71,6 +73,7 @@ impl SledView {
                 .filter_map(|(key, value)| Some((key, value?))),
         );
         present.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+
         let next = last.map(|last| [&last[..], &[0]].concat().into());
         Ok(Chunk {
             pairs: present,
@@ -101,6 +104,7 @@ impl View for SledView {
             Some(to) => prefixed_key(bucket, to),
             None => PrefixedKey::copy_from_slice(&[bucket.tag() + 1]),
         };
+
         let mut next = Some(prefixed_key(bucket, from));
         while let Some(from) = next.take().filter(|from| *from < to) {
             let chunk = self.chunk(&from, &to)?;

@@ -53,9 +53,11 @@ impl Dump {
             }
             return Ok(Some(frame(HEADER, &[&[FORMAT], &meta[..]])));
         }
+
         while self.pending.len() < PAYLOAD_BYTES_MAX && !self.scanned {
             self.read_chunk()?;
         }
+
         if !self.pending.is_empty() {
             let payload = self
                 .pending
@@ -67,6 +69,7 @@ impl Dump {
         if self.done {
             return Ok(None);
         }
+
         self.done = true;
         let (records, bytes) = (self.records.to_le_bytes(), self.bytes.to_le_bytes());
         Ok(Some(frame(

@@ -94,6 +94,7 @@ impl Loader {
             if bytes.is_empty() {
                 return self.finish();
             }
+
             let left = match bytes[..] {
                 [_, a, b, c, d] => u32::from_le_bytes([a, b, c, d]) as usize + 4,
                 _ => return Err(self.malformed("incomplete frame")),
@@ -180,6 +181,7 @@ impl Loader {
         self.bytes += payload.len() as u64;
         self.crc = crc32c::crc32c_append(self.crc, payload);
         self.pending.extend_from_slice(payload);
+
         while let Some((bucket, key_len, value_len)) = self.record_head()? {
             let len = RECORD_HEAD + key_len + value_len;
             if self.pending.len() < len {

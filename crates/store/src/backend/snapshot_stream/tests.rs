@@ -101,13 +101,16 @@ fn truncated_file_is_refused() {
 fn missing_repeated_or_swapped_frames_are_refused() {
     let frames = frames(filled().as_ref(), b"");
     assert!(frames.len() > 7);
+
     for n in 0..frames.len() {
         let mut without = frames.clone();
         without.remove(n);
         assert!(load(&without).is_err(), "without frame {n}");
+
         let mut twice = frames.clone();
         twice.insert(n, frames[n].clone());
         assert!(load(&twice).is_err(), "frame {n} twice");
+
         if n > 0 {
             let mut swapped = frames.clone();
             swapped.swap(n - 1, n);
@@ -161,6 +164,7 @@ fn hostile_records_are_refused() {
         let error = load(&hostile).err().unwrap();
         assert!(matches!(error, LoadError::Malformed { .. }), "{error}");
     }
+
     let mut random = StdRng::seed_from_u64(1);
     for _ in 0..2000 {
         let payload: Vec<u8> = (0..random.random_range(0..60))

@@ -17,6 +17,7 @@ fn random_change(random: &mut StdRng, noise: &[u8]) -> Change {
     if random.random_ratio(2, 5) {
         return delete(Bucket::Key, key);
     }
+
     let lengths = [
         0..2,
         0..300,
@@ -26,6 +27,7 @@ fn random_change(random: &mut StdRng, noise: &[u8]) -> Change {
         0..40_000,
         0..600_000,
     ];
+
     let lengths = lengths.choose(random).unwrap().clone();
     let start = random.random_range(0..1000);
     put(
@@ -96,6 +98,7 @@ fn records_of_any_size_fill_their_pages() {
                 value_bytes,
             );
         }
+
         let sizes = backend.sizes();
         assert!(
             sizes.physical < sizes.in_use / 100 * 106,

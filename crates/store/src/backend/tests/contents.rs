@@ -18,6 +18,7 @@ pub(super) fn scans_ascend_within_bounds(engine: Engine) {
             ])
             .unwrap();
     }
+
     let view = backend.view().unwrap();
     let found = |from: &[u8], to: Option<&[u8]>| -> Vec<Bytes> {
         let pairs = pairs_between(view.as_ref(), Bucket::Key, from, to);
@@ -40,6 +41,7 @@ pub(super) fn scan_stops_when_the_visitor_returns_stop(engine: Engine) {
         .map(|n| put(Bucket::Key, n.to_be_bytes(), ""))
         .collect();
     backend.write(&batch).unwrap();
+
     let view = backend.view().unwrap();
     for stop_after in [1, 2, 255, 256, 257, 999, 1000] {
         let mut count = 0;
@@ -93,6 +95,7 @@ pub(super) fn views_do_not_change(engine: Engine) {
         }
     }
     assert!(views.len() > 10);
+
     for (model, view) in &views {
         model.assert_is(view.as_ref());
     }
@@ -110,6 +113,7 @@ pub(super) fn views_are_consistent_beside_a_writer(engine: Engine) {
         backend.write(&batch).unwrap();
     };
     write(0);
+
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| (1..40).for_each(write));
         let mut newest = 0;
@@ -136,6 +140,7 @@ pub(super) fn view_outlives_many_writes_and_deletes(engine: Engine) {
         .collect();
     backend.write(&all).unwrap();
     let view = backend.view().unwrap();
+
     for chunk in all.chunks(500) {
         let gone: Vec<_> = chunk
             .iter()
@@ -143,6 +148,7 @@ pub(super) fn view_outlives_many_writes_and_deletes(engine: Engine) {
             .collect();
         backend.write(&gone).unwrap();
     }
+
     backend
         .write(&[put(Bucket::Key, [0, 0, 1], "new")])
         .unwrap();
@@ -160,12 +166,14 @@ pub(super) fn large_values_are_read_back(engine: Engine) {
     let values: Vec<Vec<u8>> = [0, 1, 4_000, 70_000, 600_000, 3_000_000]
         .map(|len| (0..len).map(|_| random.random()).collect())
         .to_vec();
+
     let backend = dir.open();
     for (n, value) in values.iter().enumerate() {
         backend
             .write(&[put(Bucket::Key, [n as u8], value.clone())])
             .unwrap();
     }
+
     let check = |backend: &dyn Backend| {
         let view = backend.view().unwrap();
         for (n, value) in values.iter().enumerate() {
@@ -213,12 +221,14 @@ pub(super) fn sizes_follow_the_contents(engine: Engine) {
     for chunk in batch.chunks(100) {
         backend.write(chunk).unwrap();
     }
+
     let full = backend.sizes();
     assert!(full.in_use > empty.in_use + 3_000_000, "{full:?}");
     assert!(full.in_use < empty.in_use + 3_400_000, "{full:?}");
     assert!(full.physical >= full.in_use, "{full:?}");
     backend.write(&batch[..1500]).unwrap();
     assert_eq!(backend.sizes().in_use, full.in_use);
+
     if engine != Engine::Memory {
         drop(backend);
         let again = dir.open();

@@ -42,6 +42,7 @@ pub(super) fn defragmentation_keeps_contents_beside_writers_and_readers(engine: 
         backend.write(chunk).unwrap();
         model.apply(chunk);
     }
+
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let defragmenting = scope.spawn(|| {
@@ -49,6 +50,7 @@ pub(super) fn defragmentation_keeps_contents_beside_writers_and_readers(engine: 
             backend.defragment().unwrap();
             done.store(true, Ordering::Release);
         });
+
         let mut rounds = 0;
         while !done.load(Ordering::Acquire) || rounds < 5 {
             let before = (model.clone(), backend.view().unwrap());
@@ -63,6 +65,7 @@ pub(super) fn defragmentation_keeps_contents_beside_writers_and_readers(engine: 
         defragmenting.join().unwrap();
     });
     model.assert_is(backend.view().unwrap().as_ref());
+
     if engine != Engine::Memory {
         drop(backend);
         model.assert_is(dir.open().view().unwrap().as_ref());
@@ -78,6 +81,7 @@ pub(super) fn defragmentation_shrinks_the_files(engine: Engine) {
     for chunk in batch.chunks(500) {
         backend.write(chunk).unwrap();
     }
+
     let gone: Vec<_> = batch[100..]
         .iter()
         .map(|c| delete(Bucket::Key, c.key().1.to_vec()))
@@ -85,8 +89,10 @@ pub(super) fn defragmentation_shrinks_the_files(engine: Engine) {
     for chunk in gone.chunks(500) {
         backend.write(chunk).unwrap();
     }
+
     let before = backend.sizes();
     backend.defragment().unwrap();
+
     let after = backend.sizes();
     assert_eq!(after.in_use, before.in_use);
     assert!(after.physical < before.physical / 3, "{before:?} {after:?}");
@@ -102,6 +108,7 @@ pub(super) fn old_engine_serves_its_views_after_the_switch(engine: Engine) {
     backend
         .write(&[put(Bucket::Key, "k", vec![1; 600_000])])
         .unwrap();
+
     let view = backend.view().unwrap();
     let before = files(dir.path());
     backend.defragment().unwrap();
@@ -113,6 +120,7 @@ pub(super) fn old_engine_serves_its_views_after_the_switch(engine: Engine) {
         vec![1; 600_000]
     );
     assert_eq!(pairs(view.as_ref(), Bucket::Key).len(), 1);
+
     drop(view);
     assert_eq!(
         files(dir.path()).len(),
@@ -126,6 +134,7 @@ pub(super) fn staged_engine_replaces_the_old_one(engine: Engine) {
     let dir = TestDir::new(engine);
     let old = dir.open();
     old.write(&[put(Bucket::Key, "old", "1")]).unwrap();
+
     let view = old.view().unwrap();
     let staged = dir.stage();
     staged
@@ -133,12 +142,14 @@ pub(super) fn staged_engine_replaces_the_old_one(engine: Engine) {
         .write(&[put(Bucket::Key, "new", "2")])
         .unwrap();
     assert!(pairs(old.view().unwrap().as_ref(), Bucket::Key)[0].0 == "old");
+
     let new = staged.replace(old.as_ref()).unwrap();
     new.write(&[put(Bucket::Key, "newer", "3")]).unwrap();
     if engine != Engine::Memory {
         assert!(old.write(&[put(Bucket::Key, "late", "4")]).is_err());
         assert!(old.defragment().is_err());
     }
+
     let expected = |backend: &dyn Backend| {
         let found = pairs(backend.view().unwrap().as_ref(), Bucket::Key);
         assert_eq!(
@@ -150,6 +161,7 @@ pub(super) fn staged_engine_replaces_the_old_one(engine: Engine) {
         pairs(view.as_ref(), Bucket::Key),
         [("old".into(), "1".into())]
     );
+
     drop((old, view));
     expected(new.as_ref());
     new.defragment().unwrap();
@@ -164,12 +176,14 @@ pub(super) fn staged_engine_that_is_dropped_leaves_nothing(engine: Engine) {
     let dir = TestDir::new(engine);
     let backend = dir.open();
     backend.write(&[put(Bucket::Key, "k", "1")]).unwrap();
+
     let before = files(dir.path());
     let (first, second) = std::thread::scope(|scope| {
         let stage = || scope.spawn(|| dir.stage());
         let (first, second) = (stage(), stage());
         (first.join().unwrap(), second.join().unwrap())
     });
+
     first
         .backend()
         .write(&[put(Bucket::Key, "k", "2")])
@@ -180,6 +194,7 @@ pub(super) fn staged_engine_that_is_dropped_leaves_nothing(engine: Engine) {
         .unwrap();
     drop((first, second));
     assert_eq!(files(dir.path()), before);
+
     drop(backend);
     assert_eq!(
         pairs(dir.open().view().unwrap().as_ref(), Bucket::Key),
@@ -191,6 +206,7 @@ pub(super) fn files_of_an_interrupted_rewrite_are_removed(engine: Engine) {
     let dir = TestDir::new(engine);
     let backend = dir.open();
     backend.write(&[put(Bucket::Key, "k", "1")]).unwrap();
+
     let staged = dir.stage();
     staged
         .backend()
@@ -198,6 +214,7 @@ pub(super) fn files_of_an_interrupted_rewrite_are_removed(engine: Engine) {
         .unwrap();
     let copy = copy_dir(dir.path());
     drop((backend, staged));
+
     let before = files(dir.path());
     let reopened = open_at(engine, copy.path()).unwrap();
     assert_eq!(
@@ -237,10 +254,12 @@ pub(super) fn damaged_files_are_refused_or_read_right(engine: Engine) {
         .map(|n| put(Bucket::Key, n.to_be_bytes(), vec![n as u8; 100]))
         .collect();
     backend.write(&batch).unwrap();
+
     let model = Model::of(backend.view().unwrap().as_ref());
     drop(backend);
     let seed = rand::random();
     println!("seed {seed}");
+
     let mut random = StdRng::seed_from_u64(seed);
     for _ in 0..DAMAGED_BITS {
         let copy = copy_dir(dir.path());
@@ -253,6 +272,7 @@ pub(super) fn damaged_files_are_refused_or_read_right(engine: Engine) {
         let offset = random.random_range(0..bytes.len());
         bytes[offset] ^= 1 << random.random_range(0..8);
         std::fs::write(database, bytes).unwrap();
+
         let read = || {
             let backend = open_at(engine, copy.path())?;
             Ok::<_, Fatal>(Model::of(backend.view()?.as_ref()))

@@ -182,6 +182,7 @@ fn failing_disk_loses_nothing_acknowledged() {
     // A run tests every third access, from a random first one.
     let first = rand::random_range(0..3);
     println!("first {first}");
+
     for changes in (first..).step_by(3) {
         let dir = tempfile::tempdir().unwrap();
         let failing: Arc<dyn Disk> = Arc::new(FailingDisk::after(changes));
@@ -192,6 +193,7 @@ fn failing_disk_loses_nothing_acknowledged() {
             found == acknowledged || found == acknowledged + 1,
             "after {changes} changes: {acknowledged} batches acknowledged, {found} found"
         );
+
         if done.is_ok() {
             println!("{changes} changes");
             break;
@@ -211,6 +213,7 @@ fn failed_write_is_final() {
         backend.write(&kill::batch(1)),
         Err(Fatal::Io { .. })
     ));
+
     failing.left.store(usize::MAX, Ordering::SeqCst);
     let error = backend.write(&kill::batch(1)).unwrap_err().to_string();
     assert!(error.contains("restart the member"), "{error}");

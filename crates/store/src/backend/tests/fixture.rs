@@ -139,6 +139,7 @@ impl RandomBatches {
         let random = &mut self.random;
         let bucket =
             [Bucket::Key, Bucket::Key, Bucket::Lease, Bucket::Meta][random.random_range(0..4)];
+
         // Keys with zero bytes and keys that are prefixes of others, for which ordering is
         // error-prone.
         let key: Vec<u8> = (0..random.random_range(1..=3))

@@ -24,6 +24,7 @@ fn writer_process() {
     let Ok(what) = env::var(WRITER_PROCESS) else {
         return;
     };
+
     let mut words = what.splitn(3, ' ');
     let engine = Engine::from_name(words.next().unwrap()).unwrap();
     let defragments = words.next().unwrap() == "defragment";
@@ -102,12 +103,14 @@ fn kill_after(mut writer_process: Child, done: &str, count: usize) -> u32 {
         seen += usize::from(line.contains(done));
         seen >= count
     };
+
     while !note(
         &lines
             .next()
             .expect("the writer process runs until it is killed")
             .unwrap(),
     ) {}
+
     writer_process.kill().unwrap();
     writer_process.wait().unwrap();
     for line in lines.map_while(Result::ok) {

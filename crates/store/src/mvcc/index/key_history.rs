@@ -290,6 +290,7 @@ mod tests {
                     .filter(|key_version| !key_version.is_tombstone() || key_version.main == at);
                 let newer = versions.iter().filter(|key_version| key_version.main > at);
                 let kept: Vec<KeyVersion> = base.into_iter().chain(newer).copied().collect();
+
                 let mut left: Vec<KeyVersion> = match history.compact(at) {
                     CompactedHistory::Unchanged => versions.iter().rev().copied().collect(),
                     CompactedHistory::Reduced(history) => history.versions().collect(),
@@ -297,6 +298,7 @@ mod tests {
                 };
                 left.reverse();
                 assert_eq!(left, kept, "length {len}, compacted at {at}");
+
                 let untouched = history.versions().eq(versions.iter().rev().copied());
                 assert!(untouched, "others share this history");
             }

@@ -84,6 +84,7 @@ impl PackedVersions {
                 high = middle;
             }
         }
+
         let block = low.checked_sub(1)?;
         self.block(block).take_while(matches).last()
     }
@@ -125,6 +126,7 @@ impl Iterator for BlockDecoder<'_> {
                 }
             }
         };
+
         self.last = Some(key_version);
         Some(key_version)
     }
@@ -161,6 +163,7 @@ fn encode_version(before: Option<&KeyVersion>, key_version: &KeyVersion, packed:
         encode_varint(key_version.sub.into(), packed);
         return;
     };
+
     let kind = match key_version {
         tombstone if tombstone.is_tombstone() => TOMBSTONE,
         KeyVersion { sub: 0, .. } => PUT,
@@ -207,6 +210,7 @@ mod tests {
             30 => step.prop_map(Ok),
             1 => any_item.prop_map(Err),
         ];
+
         prop::collection::vec(change, 0..200).prop_map(|changes| {
             let mut versions: Vec<KeyVersion> = Vec::new();
             for change in changes {

@@ -146,6 +146,7 @@ mod tests {
             cache.insert(revision, &kv);
             assert_eq!(cache.get(used).as_ref(), Some(&kept));
         }
+
         let held = |shard: &Mutex<Shard>| {
             let shard = shard.lock();
             let records = shard.recent.values().chain(shard.previous.values());
@@ -154,6 +155,7 @@ mod tests {
                 .sum();
             bytes
         };
+
         let held: usize = cache.shards.iter().map(held).sum();
         assert!((CACHE_BYTES / 3..=CACHE_BYTES).contains(&held), "{held}");
     }

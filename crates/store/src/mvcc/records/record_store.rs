@@ -73,10 +73,12 @@ impl RecordStore {
                 return Ok(record.kv.clone());
             }
         }
+
         let EngineView { view, cache, .. } = &*self.engine;
         if let Some(kv) = cache.get(revision) {
             return Ok(kv);
         }
+
         let found = view.get(Bucket::Key, &revision.key(false))?;
         let kv = found.map(KeyValue::from_encoded).ok_or_else(|| {
             let Revision { main, sub } = revision;
@@ -125,6 +127,7 @@ impl RecordStore {
             (Some(to), Some(layers_from)) => Some(to.min(layers_from)),
             (to, layers_from) => to.or(layers_from),
         };
+
         if engine_to.is_none_or(|to| from < to) {
             let view = &self.engine.view;
             view.scan(Bucket::Key, from, engine_to, &mut |key, value| {
@@ -133,6 +136,7 @@ impl RecordStore {
                 next
             })?;
         }
+
         for layer in self.layers.iter() {
             if stopped {
                 break;

@@ -76,6 +76,7 @@ impl Comparison {
                     None => 0,
                     Some(back) => self.reference.revision + 1 - back,
                 };
+
                 let ours = self
                     .member
                     .reader()
@@ -108,8 +109,10 @@ impl Comparison {
             (reader.revision(), reader.compacted()),
             (self.reference.revision, self.reference.compacted)
         );
+
         let current = self.reference.range(&crate::requests::range("\0", "\0"));
         assert_eq!(reader.key_count() as i64, current.unwrap().count);
+
         for revision in self.reference.compacted.max(1)..=self.reference.revision {
             let all = pb::RangeRequest {
                 revision,
@@ -121,6 +124,7 @@ impl Comparison {
                 self.reference.range(&all),
                 "revision {revision}"
             );
+
             let known = reader
                 .compaction_hashes()
                 .iter()
@@ -134,8 +138,10 @@ impl Comparison {
                 );
             }
         }
+
         let ids: Vec<i64> = reader.leases().iter().map(|lease| lease.id).collect();
         assert_eq!(ids, self.reference.lease_ids());
+
         for id in ids {
             let keys: BTreeSet<_> = reader.lease(id).unwrap().keys.into_iter().collect();
             assert_eq!(keys, self.reference.lease_keys(id), "lease {id}");

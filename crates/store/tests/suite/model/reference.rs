@@ -90,6 +90,7 @@ impl ReferenceModel {
         if revision < self.compacted {
             return Err(Error::Compacted);
         }
+
         let mut pairs = self.interval(revision, &request.key, &request.range_end);
         let count = pairs.len() as i64;
         if request.count_only {
@@ -98,12 +99,14 @@ impl ReferenceModel {
                 ..Default::default()
             });
         }
+
         let filters = [
             request.min_mod_revision,
             request.max_mod_revision,
             request.min_create_revision,
             request.max_create_revision,
         ];
+
         let is_plain =
             request.sort_order == 0 || (request.sort_order == 1 && request.sort_target == 0);
         let limit = if request.limit > 0 {
@@ -114,6 +117,7 @@ impl ReferenceModel {
         if is_plain && filters == [0; 4] {
             pairs.truncate(limit.saturating_add(1));
         }
+
         let keep = |kv: &KeyValueView| {
             (filters[0] == 0 || kv.mod_revision >= filters[0])
                 && (filters[1] == 0 || kv.mod_revision <= filters[1])
@@ -121,6 +125,7 @@ impl ReferenceModel {
                 && (filters[3] == 0 || kv.create_revision <= filters[3])
         };
         pairs.retain(keep);
+
         let descending = request.sort_order == 2;
         pairs.sort_by(|a, b| {
             let order = match request.sort_target {
@@ -132,6 +137,7 @@ impl ReferenceModel {
             };
             if descending { order.reverse() } else { order }
         });
+
         let more = pairs.len() > limit;
         pairs.truncate(limit);
         if request.keys_only {
@@ -139,6 +145,7 @@ impl ReferenceModel {
                 kv.value = Bytes::new();
             }
         }
+
         Ok(pb::RangeResponse {
             header: None,
             kvs: pairs.iter().map(KeyValueView::encode).collect(),
@@ -238,6 +245,7 @@ impl ReferenceModel {
                 put.lease
             },
         };
+
         self.change(sub, put.key.clone(), Some(kv));
         pb::PutResponse {
             header: None,
@@ -313,6 +321,7 @@ impl ReferenceModel {
                     Answer::ResponseTxn(self.execute_txn(nested, pairs, first))
                 }
             };
+
             let header = Some(pb::ResponseHeader {
                 revision: self.revision + i64::from(self.changes.len() > first),
                 ..Default::default()
@@ -323,10 +332,12 @@ impl ReferenceModel {
                 Answer::ResponseDeleteRange(answer) => answer.header = header,
                 Answer::ResponseTxn(answer) => answer.header = Some(pb::ResponseHeader::default()),
             }
+
             responses.push(pb::ResponseOp {
                 response: Some(answer),
             });
         }
+
         pb::TxnResponse {
             header: None,
             succeeded: holds_all(txn, pairs),
@@ -348,11 +359,13 @@ impl ReferenceModel {
             if is_gone || is_skipped || is_compacted_tombstone {
                 continue;
             }
+
             let mut key = Vec::new();
             key.extend(change.main.to_be_bytes());
             key.push(b'_');
             key.extend(change.sub.to_be_bytes());
             key.extend(change.kv.is_none().then_some(b't'));
+
             let value = match &change.kv {
                 Some(kv) => kv.encode(),
                 None => KeyValue::tombstone(change.key.clone()),
@@ -382,6 +395,7 @@ impl ReferenceModel {
                 .map(|change| (change.main, change.sub))
                 .collect();
         }
+
         let mut generations: BTreeMap<&Bytes, Vec<Vec<&Change>>> = BTreeMap::new();
         for change in &self.changes {
             let of_key = generations
@@ -392,11 +406,13 @@ impl ReferenceModel {
                 of_key.push(vec![]);
             }
         }
+
         let ends_late = |generation: &&Vec<&Change>| {
             generation
                 .last()
                 .is_some_and(|last| last.kv.is_none() && last.main >= revision)
         };
+
         let mut keep = BTreeSet::new();
         for of_key in generations.values() {
             let generation = of_key

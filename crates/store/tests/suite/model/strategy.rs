@@ -62,6 +62,7 @@ fn put() -> impl Strategy<Value = pb::PutRequest> {
         prop::bool::weighted(0.15),
         prop::bool::weighted(0.15),
     );
+
     (key(), 0..50_u8, lease, flags).prop_map(
         |(key, value, lease, (prev_kv, ignore_value, ignore_lease))| pb::PutRequest {
             key,

@@ -68,6 +68,7 @@ impl Script {
             ("user", action) => user_change(action, args)?,
             (_, action) => role_change(action, args)?,
         };
+
         self.member.apply(Request::Auth(change))?;
         Ok(format!(
             "auth revision {}",

@@ -26,11 +26,13 @@ impl Script {
                     Some("lift") => 2,
                     _ => 0,
                 };
+
                 let alarm = match args.next_pos() {
                     Some("nospace") => 1,
                     Some("corrupt") => 2,
                     _ => 0,
                 };
+
                 let member_id = take(args, "member")?.unwrap_or(0);
                 self.apply(Request::Alarm(pb::AlarmRequest {
                     action,

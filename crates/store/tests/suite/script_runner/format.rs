@@ -120,6 +120,7 @@ pub(crate) fn watch_response(response: &pb::WatchResponse) -> String {
     words.extend(response.canceled.then(|| "canceled".into()));
     words.push(header(&response.header));
     words.extend(response.fragment.then(|| "fragment".into()));
+
     words.extend(response.events.iter().map(|event| {
         format!(
             "{} m{}",

@@ -38,6 +38,7 @@ impl Script {
                 let chunk_bytes = take(args, "chunk")?.unwrap_or(1000);
                 let request = range(args)?;
                 check::range_stream(&request)?;
+
                 let mut lines = Vec::new();
                 for chunk in self.member.reader().range_stream(&request, chunk_bytes)? {
                     let chunk = chunk?;
@@ -94,6 +95,7 @@ impl Script {
                 Some((key, value)) => Argument::KeyValue(key.into(), value.into()),
                 None => Argument::Positional(word.into()),
             });
+
         let (mut name, mut rest) = (String::new(), Vec::new());
         for word in words {
             match (name.is_empty(), word) {
@@ -101,6 +103,7 @@ impl Script {
                 (_, word) => rest.push(word),
             }
         }
+
         let command = command(rest);
         let mut args = command.consume_args();
         let request = match name.as_str() {
@@ -116,6 +119,7 @@ impl Script {
             }
             _ => return Err(format!("unknown operation {name}").into()),
         };
+
         args.reject_next()?;
         Ok(pb::RequestOp { request })
     }

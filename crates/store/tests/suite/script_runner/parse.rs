@@ -38,12 +38,14 @@ pub(super) fn range(args: &mut ArgumentConsumer<'_>) -> Result<pb::RangeRequest,
         Some("value") => 4,
         Some(other) => other.parse()?,
     };
+
     let sort_order = match args.take_key("order") {
         None => 0,
         Some("asc") => 1,
         Some("desc") => 2,
         Some(other) => other.parse()?,
     };
+
     Ok(pb::RangeRequest {
         limit: take(args, "limit")?.unwrap_or(0),
         revision: take(args, "rev")?.unwrap_or(0),
@@ -65,15 +67,18 @@ pub(super) fn range(args: &mut ArgumentConsumer<'_>) -> Result<pb::RangeRequest,
 /// operand `unset` leaves it out.
 pub(super) fn compare(text: &str) -> Result<pb::Compare, Box<dyn Error>> {
     use pb::compare::TargetUnion;
+
     let words: Vec<&str> = text.split_whitespace().collect();
     let [subject, operator, operand] = words[..] else {
         return Err(format!("compare {text:?}").into());
     };
+
     let (target, keys) = subject
         .trim_end_matches(')')
         .split_once('(')
         .ok_or("no keys")?;
     let (key, range_end) = keys.split_once(',').unwrap_or((keys, ""));
+
     let numeric = || operand.parse::<i64>();
     let (target, target_union) = match target {
         _ if operand == "unset" => (
@@ -89,6 +94,7 @@ pub(super) fn compare(text: &str) -> Result<pb::Compare, Box<dyn Error>> {
         "value" => (3, Some(TargetUnion::Value(bytes(operand)))),
         _ => (4, Some(TargetUnion::Lease(numeric()?))),
     };
+
     let result = match operator {
         "=" => 0,
         ">" => 1,
@@ -96,6 +102,7 @@ pub(super) fn compare(text: &str) -> Result<pb::Compare, Box<dyn Error>> {
         "!=" => 3,
         other => other.parse()?,
     };
+
     Ok(pb::Compare {
         result,
         target: target as i32,

@@ -81,6 +81,7 @@ impl goldenscript::Runner for Script {
             }
             _ => self.run_store(&command.name, &mut args),
         }?;
+
         args.reject_next()?;
         Ok(output)
     }

@@ -26,6 +26,7 @@ impl Script {
                             .collect()
                     })
                     .unwrap_or_default();
+
                 let request = pb::WatchCreateRequest {
                     start_revision: take(args, "start")?.unwrap_or(0),
                     watch_id: take(args, "id")?.unwrap_or(0),
@@ -36,6 +37,7 @@ impl Script {
                     key: bytes(args.next_pos().unwrap_or("")),
                     range_end: bytes(args.next_pos().unwrap_or("")),
                 };
+
                 let response = self.stream(stream).create(&request);
                 Ok(format::watch_response(&response))
             }

@@ -96,6 +96,7 @@ impl ClassicBreaker {
         if let Some(permit) = self.regular_permit() {
             return Ok(permit);
         }
+
         let mut outage = self.outage.lock();
         if let Some(permit) = self.regular_permit() {
             return Ok(permit);
@@ -106,6 +107,7 @@ impl ClassicBreaker {
         if outage.running_probes + outage.successful_probes == PROBES {
             return Err(PROBE_TIME);
         }
+
         outage.running_probes += 1;
         Ok(BreakerPermit::Probe(outage.number))
     }
@@ -132,6 +134,7 @@ impl ClassicBreaker {
         if self.past_outages.load(Acquire) != past_outages {
             return;
         }
+
         self.calls.add(now, Counts::one(!has_succeeded));
         if has_succeeded {
             // Usually it is 0, and is only read, so that threads do not contend for it.
@@ -140,10 +143,12 @@ impl ClassicBreaker {
             }
             return;
         }
+
         let in_a_row = self.failures_in_a_row.fetch_add(1, Relaxed) + 1;
         if in_a_row < FAILURES_IN_A_ROW_MAX && !self.has_high_failure_ratio(now) {
             return;
         }
+
         let mut outage = self.outage.lock();
         if self.past_outages.load(Acquire) == past_outages {
             outage.begin(OPEN_MIN, now);
@@ -162,6 +167,7 @@ impl ClassicBreaker {
         if outage.number != number {
             return;
         }
+
         outage.running_probes -= 1;
         match has_succeeded {
             Some(true) => outage.successful_probes += 1,
@@ -171,6 +177,7 @@ impl ClassicBreaker {
             }
             None => {}
         }
+
         if outage.successful_probes == PROBES {
             self.calls.clear();
             self.failures_in_a_row.store(0, Relaxed);

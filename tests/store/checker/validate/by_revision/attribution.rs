@@ -57,6 +57,7 @@ fn find_violation(
     let Some(entry) = context.log.entry(revision) else {
         return violation(Guarantee::K1, "an acknowledged write is lost".to_owned());
     };
+
     let before = context.log.at(revision - 1);
     match model::run(&before, revision, &operation.args, reply) {
         Ok(changes)
@@ -73,10 +74,12 @@ fn find_violation(
         }
         Err(Mismatch { guarantee, what }) => return violation(guarantee, what),
     }
+
     if let Some(other) = context.authors.get(&revision) {
         let what = format!("operation {other} made the same revision");
         return violation(Guarantee::K2, what);
     }
+
     let floor = context.floor.before(operation.call_ns);
     if revision <= floor {
         let what = format!("took effect before it was called: revision {floor} had been seen");
@@ -115,6 +118,7 @@ fn difference(expected: &[Change], got: &[Change]) -> (Guarantee, String) {
             .map(<[u8]>::to_vec)
             .collect::<Vec<_>>()
     };
+
     let (own, there) = (tokens(expected), tokens(got));
     let guarantee = match (known, complete) {
         (true, true) => Guarantee::K4,
@@ -123,6 +127,7 @@ fn difference(expected: &[Change], got: &[Change]) -> (Guarantee, String) {
         _ if counts_only(expected, got) => Guarantee::K5,
         _ => Guarantee::K2,
     };
+
     let show = |list: &[Change]| format_changes(&list.iter().collect::<Vec<_>>());
     let what = match guarantee {
         Guarantee::K1 => format!(
@@ -166,11 +171,13 @@ fn attribute_revocation(
             && deleted.len() == entry.changes.len()
             && equal_changes(&deleted, &entry.changes)
     });
+
     if makes && revision > floor && !context.authors.contains_key(&revision) {
         context.authors.insert(revision, operation.id);
         context.leases.record_end(lease, revision, ns);
         return;
     }
+
     let left = context.log.at(revision).revoked(lease).len();
     let found = if revision > context.log.last() {
         Some((
@@ -186,6 +193,7 @@ fn attribute_revocation(
     } else {
         None
     };
+
     if let Some((guarantee, what)) = found {
         let violation = Violation::new(guarantee, ns, what);
         context
@@ -206,6 +214,7 @@ pub(super) fn unknown_writes(context: &mut Context<'_>) {
         let free: Vec<_> = free
             .filter(|revision| !context.authors.contains_key(revision))
             .collect();
+
         let mut violations = Vec::new();
         let mut fits = Vec::new();
         for revision in free {
@@ -214,9 +223,11 @@ pub(super) fn unknown_writes(context: &mut Context<'_>) {
                 Some(violation) => violations.push((revision, violation)),
             }
         }
+
         for revision in &fits {
             context.authors.insert(*revision, operation.id);
         }
+
         let found = match (&fits[..], violations.into_iter().next()) {
             ([_, second, ..], _) => {
                 let what = "a write of unknown outcome took effect twice";
@@ -229,6 +240,7 @@ pub(super) fn unknown_writes(context: &mut Context<'_>) {
             }
             _ => None,
         };
+
         context
             .violations
             .extend(found.map(|violation| violation.op(operation.id)));

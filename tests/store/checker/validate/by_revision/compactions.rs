@@ -31,12 +31,14 @@ impl Compactions {
             }
             asked.push((operation.call_ns, compact.revision, operation.id));
         }
+
         done.sort_unstable();
         let mut highest = 0;
         for (_, revision) in &mut done {
             highest = highest.max(*revision);
             *revision = highest;
         }
+
         let settings = history.meta().map(|meta| &meta.settings);
         Self {
             asked,

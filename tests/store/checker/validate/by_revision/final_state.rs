@@ -23,12 +23,14 @@ pub(super) fn check(context: &mut Context<'_>) {
     }
     found.extend(hashes(context.history, ns));
     context.violations.extend(found);
+
     let newest = context
         .history
         .final_states()
         .map(|last| last.revision)
         .max()
         .unwrap_or(0);
+
     let watching = context
         .watches
         .iter()
@@ -50,6 +52,7 @@ fn check_member(context: &Context<'_>, last: &FinalState, ns: u64) -> Option<Vio
         let what = format!("{who} ended at revision {} of {newest}", last.revision);
         return violation(Guarantee::K1, what);
     }
+
     if last.revision > newest {
         let what = format!(
             "{who} ended at revision {}, witnesses at {newest}",
@@ -57,18 +60,21 @@ fn check_member(context: &Context<'_>, last: &FinalState, ns: u64) -> Option<Vio
         );
         return violation(Guarantee::W4, what);
     }
+
     let all = Interval::new(&Bytes::from_static(b"\0"), &Bytes::from_static(b"\0"));
     let state = context.log.at(newest);
     let expected = state.range(&all);
     if expected.iter().copied().eq(&last.kvs) {
         return None;
     }
+
     let by_key = |pairs: Vec<&Pair>| -> BTreeMap<Bytes, Pair> {
         pairs
             .into_iter()
             .map(|pair| (pair.key.clone(), pair.clone()))
             .collect()
     };
+
     let (expected, got) = (by_key(expected), by_key(last.kvs.iter().collect()));
     let keys = expected.keys().chain(got.keys());
     let different = keys
@@ -88,12 +94,14 @@ fn hashes(history: &History, end_ns: u64) -> Vec<Violation> {
         let at = (last.hash_revision, last.compact_revision);
         (end_ns, at, last.hash, last.endpoint.as_str())
     });
+
     let asked = history.operations().filter_map(|operation| {
         let (Args::Hashkv(_), Reply::Hashkv(hash)) =
             (&operation.args, &operation.response()?.reply)
         else {
             return None;
         };
+
         let at = (hash.hash_revision, hash.compact_revision);
         let known = hash.hash_revision > 0;
         known.then_some((
@@ -103,6 +111,7 @@ fn hashes(history: &History, end_ns: u64) -> Vec<Violation> {
             operation.endpoint.as_str(),
         ))
     });
+
     let mut seen: BTreeMap<(i64, i64), (u32, &str)> = BTreeMap::new();
     let mut found = Vec::new();
     for (ns, at, hash, who) in asked.chain(finals) {

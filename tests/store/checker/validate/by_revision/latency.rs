@@ -33,6 +33,7 @@ pub(super) fn check(context: &mut Context<'_>) -> Vec<u64> {
     let Some(bound_ms) = setting.and_then(|json| json.as_u64()) else {
         return Vec::new();
     };
+
     let members = members(context);
     let mut delay_check = DelayCheck {
         context,
@@ -46,6 +47,7 @@ pub(super) fn check(context: &mut Context<'_>) -> Vec<u64> {
             delay_check.watch(watch, member);
         }
     }
+
     let DelayCheck {
         mut delays, found, ..
     } = delay_check;
@@ -97,6 +99,7 @@ fn members<'a>(context: &Context<'a>) -> HashMap<&'a str, Member> {
     let listed = listed
         .iter()
         .map(|member| (member.endpoint.as_str(), member.name.as_str()));
+
     // In a simulation, the address of a member is its name.
     let named = history
         .processes()
@@ -106,6 +109,7 @@ fn members<'a>(context: &Context<'a>) -> HashMap<&'a str, Member> {
         .into_iter()
         .map(|(endpoint, name)| (endpoint, read_member(history, name)))
         .collect();
+
     for (endpoint, (call, end), revision) in sightings(context) {
         let Some(member) = members.get_mut(endpoint) else {
             continue;
@@ -115,6 +119,7 @@ fn members<'a>(context: &Context<'a>) -> HashMap<&'a str, Member> {
             member.shown[process].push((revision, end));
         }
     }
+
     for shown in members.values_mut().flat_map(|member| &mut member.shown) {
         shown.sort_unstable_by_key(|(_, ns)| *ns);
         let mut highest = 0;
@@ -150,6 +155,7 @@ fn faults(history: &History, name: &str) -> Vec<(u64, u64)> {
         if !fault.targets.is_empty() && fault.targets.iter().all(|target| target != name) {
             continue;
         }
+
         let (begin, count) = open.entry(&fault.name).or_insert((fault.ns, 0));
         match fault.phase {
             Phase::Start => *count += 1,
@@ -160,6 +166,7 @@ fn faults(history: &History, name: &str) -> Vec<(u64, u64)> {
             open.remove(fault.name.as_str());
         }
     }
+
     faults.extend(open.into_values().map(|(begin, _)| (begin, u64::MAX)));
     faults.sort_unstable();
     faults
@@ -179,6 +186,7 @@ fn sightings<'a>(context: &Context<'a>) -> impl Iterator<Item = Sighting<'a>> {
         let time = (operation.call_ns, operation.return_ns?);
         Some((operation.endpoint.as_str(), time, revision))
     });
+
     let events = context.watches.iter().flat_map(|watch| {
         let endpoint = watch.endpoint;
         watch.changes().map(move |(ns, change)| {
@@ -210,11 +218,13 @@ impl DelayCheck<'_> {
         let (Some(confirmed), Some(start)) = (watch.confirmed_ns, watch.start()) else {
             return;
         };
+
         let process = member.process(confirmed);
         let owed = |revision| {
             let shown = member.shown(process, revision)?;
             Some(member.healthy_from(shown.max(confirmed), self.bound))
         };
+
         let mut next = start;
         let mut late = Vec::new();
         for (ns, item) in &watch.items {
@@ -224,6 +234,7 @@ impl DelayCheck<'_> {
             let (Some(first), Some(last)) = (events.first(), events.last()) else {
                 continue;
             };
+
             let revision = first.kv.mod_revision;
             if let Some(since) = owed(revision) {
                 let delay = ns.saturating_sub(since);
@@ -234,6 +245,7 @@ impl DelayCheck<'_> {
             }
             next = next.max(last.kv.mod_revision + 1);
         }
+
         let end = watch.end.map_or(self.run_end_ns, |(ns, _)| ns);
         let entries = self.context.log.entries(next, self.context.log.last());
         let mut left = entries.filter(|(_, entry)| {
@@ -246,6 +258,7 @@ impl DelayCheck<'_> {
         {
             late.push((end, revision, delay, "had not come"));
         }
+
         let violations = late.into_iter().map(|(ns, revision, delay, came)| {
             let what = format!(
                 "watch {} on {}: an event {came} {} ms after its member had shown it",

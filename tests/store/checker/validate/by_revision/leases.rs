@@ -136,6 +136,7 @@ fn renewed_after_end(context: &Context<'_>, operation: &Operation) -> Option<Vio
     let Args::LeaseKeepalive(LeaseId { id }) = operation.args else {
         return None;
     };
+
     let answer = operation.response()?;
     let lease = context
         .leases
@@ -159,6 +160,7 @@ fn denied(context: &Context<'_>, operation: &Operation) -> Option<Violation> {
             .failure()
             .is_some_and(|failure| failure.text == errors::LEASE_NOT_FOUND.text)
     };
+
     let ids = match &operation.args {
         Args::LeaseKeepalive(LeaseId { id }) => {
             match operation.response().map(|answer| &answer.reply) {
@@ -170,6 +172,7 @@ fn denied(context: &Context<'_>, operation: &Operation) -> Option<Violation> {
         args @ (Args::Put(_) | Args::Txn(_)) if not_found() => attached_leases(args),
         _ => return None,
     };
+
     let (call, end) = (operation.call_ns, operation.return_ns?);
     let first = ids.first()?;
     let all_alive = ids.iter().all(|id| context.leases.alive(*id, call, end));
@@ -224,11 +227,13 @@ fn late(context: &Context<'_>) -> Vec<Violation> {
     else {
         return Vec::new();
     };
+
     let ends = context
         .history
         .faults()
         .filter(|fault| fault.phase == Phase::End);
     let quiet_ns = ends.map(|fault| fault.ns).max().unwrap_or(0);
+
     let state = context.log.at(context.log.last());
     let mut found = Vec::new();
     for (id, lease) in &context.leases.by_id {
@@ -240,6 +245,7 @@ fn late(context: &Context<'_>) -> Vec<Violation> {
         let Some(due) = due.filter(|_| !lease.unknown) else {
             continue;
         };
+
         let latest = due.max(quiet_ns).saturating_add(bound_ms * 1_000_000);
         let left = state.revoked(*id).len();
         if left > 0 && latest < end_ns {
@@ -248,6 +254,7 @@ fn late(context: &Context<'_>) -> Vec<Violation> {
             found.push(Violation::new(Guarantee::L2, end_ns, what));
         }
     }
+
     found.sort_by(|one, other| one.what.cmp(&other.what));
     found
 }

@@ -49,6 +49,7 @@ pub fn by_revision(history: &History) -> Verdict {
     if !verdict.defects.is_empty() {
         return verdict;
     }
+
     let mut context = Context::new(history);
     if context.defects.is_empty() {
         attribution::acknowledged_writes(&mut context);
@@ -60,6 +61,7 @@ pub fn by_revision(history: &History) -> Verdict {
         leases::check(&mut context);
         final_state::check(&mut context);
     }
+
     verdict.ops = history.operations().count();
     verdict.revisions = context.log.entries(0, context.log.last()).count();
     verdict.violations = context.violations;

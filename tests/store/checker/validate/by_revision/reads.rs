@@ -43,15 +43,18 @@ fn content(
         let what = format!("shows revision {revision}, which no witness received");
         return Some((Guarantee::K1, what));
     }
+
     let floor = context.floor.before(operation.call_ns);
     if revision < floor && !operation.args.is_serializable() {
         let what = format!("answered from revision {revision} when {floor} had been seen");
         return Some((Guarantee::K2, what));
     }
+
     match &operation.args {
         Args::Get(_) | Args::Put(_) | Args::Delete(_) | Args::Txn(_) => {}
         _ => return None,
     }
+
     let state = context.log.at(revision);
     match model::run(&state, revision + 1, &operation.args, Some(&answer.reply)) {
         Err(Mismatch { guarantee, what }) => Some((guarantee, what)),
@@ -130,6 +133,7 @@ fn error(context: &Context<'_>, operation: &Operation) -> Option<(Guarantee, Str
             (Guarantee::K7, what)
         });
     }
+
     if failure.text == errors::FUTURE_REVISION.text && !operation.args.is_serializable() {
         let floor = context.floor.before(operation.call_ns);
         return (*highest <= floor).then(|| {
@@ -150,6 +154,7 @@ fn backwards(history: &History) -> Vec<Violation> {
             by_member.entry(member).or_default().push(operation);
         }
     }
+
     let mut found = Vec::new();
     for (member, operations) in by_member {
         if let Some(starts) = starts.get(&member) {
@@ -175,6 +180,7 @@ fn starts(history: &History) -> HashMap<u64, Vec<u64>> {
             starts.entry(member).or_default().push(process.ns);
         }
     }
+
     starts
         .values_mut()
         .for_each(|starts| starts.sort_unstable());
@@ -188,14 +194,17 @@ fn backwards_of(starts: &[u64], mut operations: Vec<&Operation>) -> Vec<Violatio
         let (one, other) = (begun(operation.call_ns), begun(operation.return_ns?));
         (one == other).then_some(one)
     };
+
     let revision = |operation: &Operation| {
         operation
             .response()
             .and_then(|answer| answer.header.revision)
     };
+
     let mut answered = operations.clone();
     answered.sort_by_key(|operation| operation.return_ns);
     operations.sort_by_key(|operation| operation.call_ns);
+
     let mut answered = answered.into_iter().peekable();
     let mut highest: HashMap<usize, (i64, u64)> = HashMap::new();
     let mut found = Vec::new();
@@ -207,6 +216,7 @@ fn backwards_of(starts: &[u64], mut operations: Vec<&Operation>) -> Vec<Violatio
                 *highest = (*highest).max((revision, other.id));
             }
         }
+
         if operation.args.is_serializable()
             && let (Some(process), Some(revision)) = (process(operation), revision(operation))
             && let Some((highest, id)) = highest

@@ -24,6 +24,7 @@ impl RevisionFloor {
         let events = events.map(|(ns, change)| (ns, change.kv.mod_revision));
         let mut steps: Vec<_> = answers.chain(events).collect();
         steps.sort_unstable();
+
         let mut highest = 1;
         steps.retain_mut(|(_, revision)| {
             let rises = *revision > highest;

@@ -25,6 +25,7 @@ pub(super) fn attribute(context: &mut Context<'_>) {
         .filter(|operation| operation.is_unknown() && writes_without_token(operation))
         .filter(|operation| !attributed.contains(&operation.id))
         .collect();
+
     let free = |context: &Context<'_>| -> Vec<i64> {
         let entries = context.log.entries(0, context.log.last());
         entries
@@ -32,6 +33,7 @@ pub(super) fn attribute(context: &mut Context<'_>) {
             .filter(|revision| !context.authors.contains_key(revision))
             .collect()
     };
+
     let mut open = Vec::new();
     for revision in free(context) {
         match expired(context, revision) {
@@ -48,6 +50,7 @@ pub(super) fn attribute(context: &mut Context<'_>) {
             Some((_, _, Some(_))) | None => open.push(revision),
         }
     }
+
     let eligible: Vec<Vec<usize>> = open
         .iter()
         .map(|revision| {
@@ -55,6 +58,7 @@ pub(super) fn attribute(context: &mut Context<'_>) {
             (0..candidates.len()).filter(fits).collect()
         })
         .collect();
+
     let authors = matching(&eligible, candidates.len());
     for (revision, author) in open.into_iter().zip(authors) {
         match author {
@@ -199,6 +203,7 @@ fn unattributed_violation(context: &Context<'_>, revision: i64) -> Violation {
         let what = format!("lease {lease:x} ended too early, it was renewed at {renewed_ns} ns");
         return violation(Guarantee::L1, what);
     }
+
     if let Some(lease) = lease_of(context, entry, revision) {
         let all = context.log.at(revision - 1).revoked(lease).len();
         if all > entry.changes.len() {
@@ -206,6 +211,7 @@ fn unattributed_violation(context: &Context<'_>, revision: i64) -> Violation {
             return violation(Guarantee::L2, what);
         }
     }
+
     match author_of_token(context, entry) {
         Some(operation) if operation.failure().is_some() => {
             violation(Guarantee::K9, "a rejected operation took effect".to_owned()).op(operation.id)

@@ -88,6 +88,7 @@ impl<'a> WatchCheck<'a> {
             // The notification applies to the other watches on the stream.
             return;
         }
+
         if future {
             let what = "a progress notification for a revision before its start".to_owned();
             self.violation(Guarantee::W9, ns, revision, what);
@@ -98,6 +99,7 @@ impl<'a> WatchCheck<'a> {
             );
             self.violation(Guarantee::W6, ns, revision, what);
         }
+
         self.progress = self.progress.max(revision);
         self.notifications.push((revision, last));
     }
@@ -107,6 +109,7 @@ impl<'a> WatchCheck<'a> {
             let what = "a fragmented response, which was not requested".to_owned();
             self.violation(Guarantee::W3, ns, header, what);
         }
+
         let resumed = self.last;
         for (at, event) in events.iter().enumerate() {
             let revision = event.kv.mod_revision;
@@ -122,6 +125,7 @@ impl<'a> WatchCheck<'a> {
                 self.violation(Guarantee::W1, ns, revision, what);
             }
         }
+
         let last = events.last().map(|event| event.kv.mod_revision);
         if let Some(last) = last {
             self.last = Some((last, fragment));
@@ -133,6 +137,7 @@ impl<'a> WatchCheck<'a> {
         let last = self.last.map_or(0, |(last, _)| last);
         let key = &event.kv.key;
         let fresh = self.delivered.insert((revision, key));
+
         let start = self.log.start().unwrap_or(0);
         if !fresh {
             self.violation(Guarantee::W2, ns, revision, format!("{key:?} came twice"));
@@ -144,6 +149,7 @@ impl<'a> WatchCheck<'a> {
                 format!("{key:?} came after {last}"),
             );
         }
+
         if revision < start {
             self.violation(Guarantee::W9, ns, revision, format!("it starts at {start}"));
         }
@@ -154,6 +160,7 @@ impl<'a> WatchCheck<'a> {
             );
             self.violation(Guarantee::W6, ns, revision, what);
         }
+
         if !wants(self.log, event) {
             let what = format!("{:?} of {key:?} was not requested", event.kind);
             self.violation(Guarantee::W7, ns, revision, what);
@@ -196,6 +203,7 @@ impl<'a> WatchCheck<'a> {
         let Some(start) = self.log.start() else {
             return;
         };
+
         let reached = match self.log.is_open() {
             true => Some(self.context.log.last()),
             false => self.log.last_complete_revision(),
@@ -203,6 +211,7 @@ impl<'a> WatchCheck<'a> {
         let Some(reached) = reached else {
             return;
         };
+
         // A watch that is still open must have received all fragments.
         let torn = self.log.incomplete_revision();
         let torn = torn.filter(|_| !self.log.is_open());
@@ -219,6 +228,7 @@ impl<'a> WatchCheck<'a> {
             if missing.is_empty() || torn == Some(revision) {
                 continue;
             }
+
             let partly = missing.len() < wanted.count();
             let guarantee = self.violated_guarantee(revision, partly);
             let what = format!("{} is missing", format_changes(&missing));
@@ -239,6 +249,7 @@ impl<'a> WatchCheck<'a> {
             .changes()
             .map(|(_, event)| event.kv.mod_revision)
             .min();
+
         if partly {
             Guarantee::W3
         } else if overtaken {
@@ -268,6 +279,7 @@ impl<'a> WatchCheck<'a> {
             }
             at = place;
         }
+
         for (ns, revision) in wrong {
             let what = "not in the order of the request".to_owned();
             self.violation(Guarantee::W1, ns, revision, what);
@@ -290,6 +302,7 @@ impl<'a> WatchCheck<'a> {
         if compact_revision == 0 {
             return;
         }
+
         let possible = self.context.compactions.possible(ns);
         let start = self.log.start().unwrap_or(1);
         let last = self.last.map_or(0, |(last, _)| last);

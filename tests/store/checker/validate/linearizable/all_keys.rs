@@ -89,6 +89,7 @@ impl<'a> Model for Store<'a> {
         if !fits {
             return None;
         }
+
         let ran;
         let changes = match &op.action {
             Action::Runs(args, reply) => {
@@ -100,9 +101,11 @@ impl<'a> Model for Store<'a> {
                 changes.iter().all(there).then_some(*changes)?
             }
         };
+
         if changes.is_empty() == op.changes {
             return None;
         }
+
         let mut after = state.clone();
         after.revision = op.revision;
         for change in changes {

@@ -56,6 +56,7 @@ pub(super) fn effects<'a>(history: &'a History, log: &'a RevisionLog) -> Vec<Eff
             if answer.reply.has_changes() {
                 authors.insert(revision);
             }
+
             effects.push(Effect {
                 id: operation.id,
                 call_ns: operation.call_ns,
@@ -68,11 +69,13 @@ pub(super) fn effects<'a>(history: &'a History, log: &'a RevisionLog) -> Vec<Eff
             });
         }
     }
+
     let unknown: HashMap<&[u8], &Operation> = history
         .operations()
         .filter(|operation| operation.is_unknown())
         .filter_map(|operation| Some((operation.token.as_ref()?.as_bytes(), operation)))
         .collect();
+
     let free = log
         .entries(0, log.last())
         .filter(|(revision, _)| !authors.contains(revision));
@@ -88,6 +91,7 @@ pub(super) fn effects<'a>(history: &'a History, log: &'a RevisionLog) -> Vec<Eff
         let author = fresh
             .filter_map(Change::token)
             .find_map(|token| unknown.get(token));
+
         let changes = &entry.changes[..];
         let gone = changes
             .iter()
@@ -106,6 +110,7 @@ pub(super) fn effects<'a>(history: &'a History, log: &'a RevisionLog) -> Vec<Eff
             // No operation wrote this. If an operation reads it, the search fails.
             None => continue,
         };
+
         effects.push(Effect {
             id,
             call_ns,

@@ -74,9 +74,11 @@ pub(super) fn calls(history: &History) -> BTreeMap<i64, (Lease, Vec<Call<Op>>)> 
         if let (Args::LeaseGrant(grant), true) = (&operation.args, operation.is_unknown()) {
             entry(&mut leases, grant.id).0.maybe_granted = true;
         }
+
         let Some(end) = operation.return_ns else {
             continue;
         };
+
         for (id, op) in lease_ops(operation) {
             entry(&mut leases, id).1.push(Call {
                 id: operation.id,

@@ -47,6 +47,7 @@ fn search_all(history: &History, verdict: &mut Verdict) {
     let keys = effects::keys(history, &log);
     verdict.ops = effects.len();
     verdict.revisions = log.entries(0, log.last()).count();
+
     let model = all_keys::Store(PhantomData);
     let all = search::search(
         &model,
@@ -54,6 +55,7 @@ fn search_all(history: &History, verdict: &mut Verdict) {
         &all_keys::calls(&effects),
     );
     record_result(verdict, Guarantee::K2, "all keys", &all);
+
     for ((key, _), calls) in keys.iter().zip(single_key::calls(&effects, &keys)) {
         let found = match search::search(&single_key::Key, None, &calls) {
             // Without revisions a search can take too long. But a legal order of all operations is
@@ -63,6 +65,7 @@ fn search_all(history: &History, verdict: &mut Verdict) {
         };
         record_result(verdict, Guarantee::K2, &format!("key {key:?}"), &found);
     }
+
     for (id, (lease, calls)) in lease::calls(history) {
         let found = search::search(&lease, lease::State::NotGranted, &calls);
         record_result(verdict, Guarantee::L3, &format!("lease {id:x}"), &found);

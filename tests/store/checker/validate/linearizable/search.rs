@@ -79,6 +79,7 @@ impl List {
             order.push((call.return_ns, true, at));
         }
         order.sort_unstable();
+
         let last = order.len();
         let head = Entry {
             call: usize::MAX,
@@ -86,6 +87,7 @@ impl List {
             prev: last,
             next: if last == 0 { HEAD } else { 1 },
         };
+
         let mut ends = vec![(0, 0); calls.len()];
         let mut entries = vec![head];
         for (at, (_, returns, call)) in order.into_iter().enumerate() {
@@ -143,6 +145,7 @@ pub(super) fn search<T: Model>(model: &T, first: T::State, calls: &[Call<T::Op>]
     let mut taken: Vec<TakenCall<T::State>> = Vec::new();
     let mut tried: HashSet<(u64, u64), FastBuildHasher> = HashSet::default();
     let mut set = 0;
+
     let mut furthest = (0, HEAD);
     let mut place = HEAD;
     for _ in 0..STEPS_MAX {
@@ -158,12 +161,14 @@ pub(super) fn search<T: Model>(model: &T, first: T::State, calls: &[Call<T::Op>]
             place = list.entries[HEAD].next;
             continue;
         }
+
         let Entry {
             call,
             returns,
             next,
             ..
         } = list.entries[place];
+
         if !returns {
             let after = model.step(&state, &calls[call].op);
             let after = after.filter(|after| tried.insert((set ^ zobrist(call), digest(after))));
@@ -179,13 +184,16 @@ pub(super) fn search<T: Model>(model: &T, first: T::State, calls: &[Call<T::Op>]
             }
             continue;
         }
+
         if taken.len() >= furthest.0 {
             furthest = (taken.len(), call);
         }
+
         let Some((call, before)) = undo(&mut taken, &mut list, &mut set) else {
             let stuck = &calls[furthest.1];
             return SearchResult::Illegal(stuck.id, stuck.return_ns);
         };
+
         state = before;
         place = list.entries[list.ends[call].0].next;
     }

@@ -91,6 +91,7 @@ fn written(put: &Put, revision: i64, old: Option<Pair>) -> Option<Pair> {
     if old.is_none() && (put.ignore_value || put.ignore_lease) {
         return None;
     }
+
     let old = old.unwrap_or_default();
     Some(Pair {
         key: put.key.clone(),
@@ -138,6 +139,7 @@ pub(super) fn calls(
                 key_steps.add_changes(changes, *revision)
             }
         }
+
         for (key, op) in key_steps.steps {
             calls[key].push(Call {
                 id: effect.id,
@@ -198,6 +200,7 @@ impl KeySteps<'_> {
         let Reply::Txn(reply) = reply else {
             return;
         };
+
         // If one of several conditions failed, it is unknown which.
         if reply.succeeded || txn.compare.len() == 1 {
             for compare in txn
@@ -211,6 +214,7 @@ impl KeySteps<'_> {
                 );
             }
         }
+
         for (op, reply) in txn.branch(reply.succeeded).iter().zip(&reply.responses) {
             if let Args::Txn(inner) = op {
                 self.add_conditions(inner, reply);

@@ -69,6 +69,7 @@ pub(super) fn event_lost(history: &mut History) -> bool {
                 .count()
                 == 1
         };
+
         match several(events) && alone(1) {
             true => {
                 events.remove(1);
@@ -122,12 +123,14 @@ pub(super) fn revision_in_two_responses(history: &mut History) -> bool {
         else {
             continue;
         };
+
         let Some(cut) = events
             .windows(2)
             .position(|pair| pair[0].kv.mod_revision == pair[1].kv.mod_revision)
         else {
             continue;
         };
+
         let (one, other) = events.split_at(cut + 1);
         let part = |events: &[Change]| {
             Record::Watch(Watch {
@@ -139,6 +142,7 @@ pub(super) fn revision_in_two_responses(history: &mut History) -> bool {
                 ..whole.clone()
             })
         };
+
         let parts = [part(one), part(other)];
         history.records.splice(at..=at, parts);
         recount(history);
@@ -161,6 +165,7 @@ pub(super) fn progress_ahead(history: &mut History) -> bool {
     let WatchEvent::Batch { revision, .. } = later.event else {
         return false;
     };
+
     let progress = Watch {
         event: WatchEvent::Progress {
             revision,
@@ -232,6 +237,7 @@ pub(super) fn filter_ignored(history: &mut History) -> bool {
     }) else {
         return false;
     };
+
     history.records.iter_mut().any(|record| match record {
         Record::Watch(Watch {
             watch: number,
@@ -252,6 +258,7 @@ pub(super) fn events_before_start(history: &mut History) -> bool {
     }) else {
         return false;
     };
+
     history.records.iter_mut().any(|record| match record {
         Record::Watch(Watch {
             watch: number,
@@ -279,9 +286,11 @@ pub(super) fn progress_before_start(history: &mut History) -> bool {
         }
         _ => None,
     });
+
     let Some(early) = early else {
         return false;
     };
+
     let created = history.records.iter().position(|record| {
         matches!(record, Record::Watch(Watch { watch, event: WatchEvent::Created { .. }, .. })
             if *watch == early.watch)
@@ -303,6 +312,7 @@ pub(super) fn gap_at_resumption(history: &mut History) -> bool {
     let Some((watch, start)) = resumed else {
         return false;
     };
+
     history.records.iter_mut().any(|record| {
         let own = number(record) == Some(watch);
         batch(record).filter(|_| own).is_some_and(|events| {
@@ -338,9 +348,11 @@ pub(super) fn events_before_created(history: &mut History) -> bool {
             })
         )
     });
+
     let Some(created) = created else {
         return false;
     };
+
     let watch = number(&history.records[created]);
     let first = (created..history.records.len()).find(|at| {
         let own = number(&history.records[*at]) == watch;
@@ -377,6 +389,7 @@ pub(super) fn stops_before_the_end(history: &mut History) -> bool {
             })
         )
     });
+
     let Some(last) = last else {
         return false;
     };
@@ -392,6 +405,7 @@ pub(super) fn history_rewritten(history: &mut History) -> bool {
         let Record::Watch(record) = &history.records[at] else {
             continue;
         };
+
         let (endpoint, watch) = (record.endpoint.clone(), record.watch);
         let WatchEvent::Batch { events, .. } = &record.event else {
             continue;
@@ -402,6 +416,7 @@ pub(super) fn history_rewritten(history: &mut History) -> bool {
         let Some(put) = events.iter().find(|event| event.kind == ChangeKind::Put) else {
             continue;
         };
+
         match &first {
             None => first = Some((endpoint, watch, put.kv.mod_revision)),
             Some((member, other, revision)) if *member == endpoint && *other != watch => {
@@ -429,6 +444,7 @@ pub(super) fn events_late(history: &mut History) -> bool {
     let Some(from) = batches.get(batches.len() / 2) else {
         return false;
     };
+
     let watch = number(&history.records[*from]);
     for record in &mut history.records[*from..] {
         if let Record::Watch(record) = record
@@ -453,9 +469,11 @@ pub(super) fn watch_falls_silent(history: &mut History) -> bool {
         let early = sent.any(|batch| batch.ns + LATE_NS < record.ns);
         early.then_some(record.watch)
     });
+
     let Some(silent) = silent else {
         return false;
     };
+
     history.records.retain(|record| match record {
         Record::Watch(record) if record.watch == silent => !matches!(
             record.event,

@@ -46,6 +46,7 @@ pub(super) fn unknown_outcome_recorded_as_ok(history: &mut History) -> bool {
         .flatten()
         .map(|event| event.kv.value.token().to_vec())
         .collect();
+
     let unknown = history.operations().find(|operation| {
         let token = operation.token.clone().unwrap_or_default();
         operation.is_unknown()
@@ -55,11 +56,13 @@ pub(super) fn unknown_outcome_recorded_as_ok(history: &mut History) -> bool {
     let Some(id) = unknown.map(|operation| operation.id) else {
         return false;
     };
+
     let revision = history
         .final_states()
         .map(|last| last.revision)
         .max()
         .unwrap_or(0);
+
     for record in &mut history.records {
         match record {
             Record::Op(operation) if operation.id == id => {

@@ -90,6 +90,7 @@ impl Run {
         let mut workload_rng = StdRng::seed_from_u64(plan.seed ^ 0x5eed);
         let below: Box<dyn FnMut(u64) -> u64> =
             Box::new(move |bound| workload_rng.random_range(0..bound));
+
         let settings = Settings {
             ttl_min: 1,
             ttl_max: 3,
@@ -98,11 +99,13 @@ impl Run {
             lease_put: 60,
             ..Settings::default()
         };
+
         let members = (0..MEMBERS).map(|member| MemberInfo {
             name: format!("m{member}"),
             id: 100 + member,
             endpoint: endpoint(member),
         });
+
         let meta = Meta {
             seed: plan.seed.to_string(),
             members: members.collect(),
@@ -112,6 +115,7 @@ impl Run {
             ]),
             ..Meta::default()
         };
+
         let recorder = Recorder::new(meta);
         let mut run = Self {
             rng: StdRng::seed_from_u64(plan.seed),
@@ -126,10 +130,12 @@ impl Run {
             now: MS,
             operations: plan.operations,
         };
+
         for member in 0..MEMBERS {
             run.watchers.witness(member, &endpoint(member), MS);
             run.schedule(MS, Event::Advance(member));
         }
+
         for slot in 0..CLIENTS {
             run.schedule(2 * MS, Event::Call(slot));
         }
@@ -210,6 +216,7 @@ impl Run {
             return;
         }
         self.operations -= 1;
+
         let client = self.clients[slot];
         let Request { args, token } = self.workload.next(client);
         let member = self.below(MEMBERS);
@@ -225,6 +232,7 @@ impl Run {
                 .call(client, &endpoint(member), args, token, self.now);
             return self.schedule(MS, Event::Return { slot, id, outcome });
         }
+
         let id = self
             .recorder
             .call(client, &endpoint(member), args.clone(), token, self.now);
@@ -238,6 +246,7 @@ impl Run {
             }
             return;
         }
+
         self.schedule(
             after,
             Event::Apply {
@@ -260,6 +269,7 @@ impl Run {
             let revision = self.store.revision() + 1;
             return self.answer(member, revision, reply);
         }
+
         let at = usize::try_from(member).expect("three members");
         let answered = match args {
             Args::Get(get) => return self.read(at, member, get),
@@ -270,6 +280,7 @@ impl Run {
             Args::LeaseKeepalive(_) | Args::LeaseTtl(_) => self.applied[at],
             _ => self.store.revision(),
         };
+
         let changed = answered.as_ref().is_ok_and(Reply::has_changes);
         if changed && plain && self.store.bugs.occurs(Bug::AppliedTwice) {
             let _ = self.store.apply(args, self.now);
@@ -292,6 +303,7 @@ impl Run {
         if !get.serializable && old > 1 && self.store.bugs.occurs(Bug::StaleRead) {
             present = newest - 15;
         }
+
         let read = self.store.read(get, present);
         match read {
             Ok(reply) => {
@@ -342,6 +354,7 @@ impl Run {
             self.watchers
                 .open(member, &endpoint(member), args, self.applied[at], self.now);
         }
+
         self.watchers.serve(
             member,
             self.applied[at],
@@ -358,6 +371,7 @@ impl Run {
             .iter()
             .map(|(id, lease)| (*id, *lease))
             .collect();
+
         for (id, lease) in due {
             let keys = self.store.now().values().any(|pair| pair.lease == id);
             if lease.deadline_ns <= self.now {
@@ -371,6 +385,7 @@ impl Run {
                 self.store.end_lease(id);
             }
         }
+
         self.unrequested_changes();
         if self.busy()
             || !self.store.leases.is_empty() && !self.store.bugs.persists(Bug::LeaseNeverEnds)
@@ -386,6 +401,7 @@ impl Run {
             value: "nobody".into(),
             ..Put::default()
         });
+
         if self.store.revision() < 100 {
             return;
         }
@@ -396,12 +412,14 @@ impl Run {
             let _ = self.store.apply(&put, self.now);
             self.store.log.last_mut().expect("just written").clear();
         }
+
         let victim = self
             .store
             .now()
             .values()
             .find(|pair| pair.lease == 0)
             .cloned();
+
         if let Some(victim) = victim
             && self.store.bugs.occurs(Bug::UnrequestedDelete)
         {
@@ -419,11 +437,13 @@ impl Run {
         if !self.busy() {
             return;
         }
+
         let member = self.below(MEMBERS);
         let at = usize::try_from(member).expect("three members");
         self.fault(member, Phase::Start);
         let back = i64::try_from(self.below(20)).expect("small");
         self.applied[at] = (self.applied[at] - back).max(1);
+
         self.recorder.process(ProcessRecord {
             ns: self.now,
             name: format!("m{member}"),
@@ -434,6 +454,7 @@ impl Run {
             exit: None,
         });
         self.fault(member, Phase::End);
+
         let to = self.below(MEMBERS);
         self.watchers.move_away(member, to, &endpoint(to), self.now);
         let after = 200 * MS + self.below(600 * MS);
@@ -471,6 +492,7 @@ impl Run {
                 kvs,
             });
         }
+
         let end = self.now + 20_000 * MS;
         (self.recorder.history(end), self.store.bugs.occurred)
     }

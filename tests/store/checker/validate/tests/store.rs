@@ -100,6 +100,7 @@ impl Store {
                 if self.leases.contains_key(&id) {
                     return Err(errors::LEASE_EXISTS);
                 }
+
                 let lease = Lease {
                     ttl: grant.ttl,
                     deadline_ns: deadline(now_ns, grant.ttl),
@@ -177,6 +178,7 @@ impl Store {
         let mut batch = self.batch();
         let before = batch.pairs.clone();
         let reply = self.op(&mut batch, args, &before)?;
+
         if batch.changes.len() > 1 && self.bugs.occurs(Bug::PartlyApplied) {
             batch.changes.truncate(1);
             batch.pairs = before;
@@ -227,6 +229,7 @@ impl Store {
             right if txn.failure.len() == 1 && self.bugs.occurs(Bug::WrongBranch) => !right,
             right => right,
         };
+
         let mut branch = txn.branch(succeeded).clone();
         let written =
             matches!(&branch[..], [Args::Get(get), .., Args::Put(put)] if get.key == put.key);
@@ -242,6 +245,7 @@ impl Store {
                 responses,
             }));
         }
+
         let responses = branch
             .iter()
             .map(|op| self.op(batch, op, before))
@@ -262,6 +266,7 @@ impl Store {
             version: 1,
             lease: put.lease,
         };
+
         if let Some(prev) = &prev {
             pair.version = prev.version + 1;
             if !self.bugs.occurs(Bug::CreateRevisionMoves) {
@@ -273,6 +278,7 @@ impl Store {
         } else if batch.revision > 200 && self.bugs.occurs(Bug::VersionNotReset) {
             pair.version = 7;
         }
+
         batch.pairs.insert(put.key.clone(), pair.clone());
         batch.changes.push(Change {
             kind: ChangeKind::Put,
@@ -295,6 +301,7 @@ impl Store {
                 false => Err(errors::FUTURE_REVISION),
             };
         }
+
         if get.revision < self.compacted && !self.bugs.occurs(Bug::CompactedRead) {
             return Err(errors::COMPACTED);
         }
@@ -304,6 +311,7 @@ impl Store {
         if get.revision < present - 20 && self.bugs.occurs(Bug::FalseFutureError) {
             return Err(errors::FUTURE_REVISION);
         }
+
         let past = range(get, self.at(get.revision));
         let now = range(get, self.at(present));
         match past != now && self.bugs.occurs(Bug::PastReadShowsPresent) {
@@ -369,6 +377,7 @@ fn range(get: &Get, pairs: &Pairs) -> GetReply {
             more: false,
         };
     }
+
     kvs.retain(|pair| pair.mod_revision >= get.min_mod_revision);
     match get.sort_target {
         SortTarget::Key => {}
@@ -377,9 +386,11 @@ fn range(get: &Get, pairs: &Pairs) -> GetReply {
         SortTarget::Mod => kvs.sort_by_key(|pair| pair.mod_revision),
         SortTarget::Value => kvs.sort_by_key(|pair| pair.value.bytes().clone()),
     }
+
     if get.sort_order == SortOrder::Descend {
         kvs.reverse();
     }
+
     let limit = usize::try_from(get.limit).unwrap_or(0);
     let more = limit > 0 && kvs.len() > limit;
     if more {
@@ -412,6 +423,7 @@ fn compares(compare: &Compare, pair: Option<&Pair>) -> bool {
             Some(pair) => (0, i64::from(pair.value != *value)),
         },
     };
+
     match compare.result {
         CompareResult::Equal => there == with,
         CompareResult::NotEqual => there != with,

@@ -73,6 +73,7 @@ impl Watchers {
             created: false,
             args,
         };
+
         let args = watcher.args.clone();
         self.record(&watcher, now, WatchEvent::Create { args });
         self.open.push(watcher);
@@ -117,6 +118,7 @@ impl Watchers {
             if watcher.args.start_revision == 0 {
                 watcher.next = watcher.next.max(applied + 1);
             }
+
             let revision = match watcher.args.start_revision {
                 0 => watcher.next - 1,
                 _ => applied,
@@ -127,9 +129,11 @@ impl Watchers {
             };
             self.record(watcher, now, event);
         }
+
         if watcher.next >= store.compacted || watcher.args.key[..] == b"\0"[..] {
             return true;
         }
+
         let event = WatchEvent::Canceled {
             compact_revision: store.compacted,
             reason: "compacted".to_owned(),
@@ -157,12 +161,14 @@ impl Watchers {
                     ..change
                 })
                 .collect();
+
             watcher.next = until + 1;
             watcher.last = events
                 .last()
                 .map_or(watcher.last, |event| event.kv.mod_revision);
             self.batches(watcher, applied, events, now);
         }
+
         if watcher.args.progress_notify && rng.random_ratio(1, 8) && watcher.next > applied {
             let event = WatchEvent::Progress {
                 revision: applied,
@@ -199,10 +205,12 @@ impl Watchers {
                 self.open.push(watcher);
                 continue;
             }
+
             let event = WatchEvent::Closed {
                 error: "gone".to_owned(),
             };
             self.record(&watcher, now, event);
+
             let start = match (watcher.created, watcher.last) {
                 (true, last @ 1..) => last + 1,
                 _ => watcher.args.start_revision,

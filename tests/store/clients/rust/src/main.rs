@@ -86,6 +86,7 @@ async fn watch(client: &mut Client, mut revision: i64) {
                     println!("watching");
                     created = true;
                 }
+
                 for event in response.events() {
                     let kv = event.kv().expect("events carry a pair");
                     if event.event_type() == EventType::Delete {

@@ -75,6 +75,7 @@ impl Exchange {
                 result = exchange => result,
                 () = closing.cancelled() => break,
             };
+
             if let Err(error) = &result {
                 // The lease may be lost. A new one is cheap.
                 self.session = None;
@@ -88,6 +89,7 @@ impl Exchange {
             }
             is_working = result.is_ok();
         }
+
         if let Some(session) = self.session {
             // If the store does not respond, the report is deleted when its lease expires.
             let _late = timeout(LEAVE_TIMEOUT, session.close()).await;
@@ -102,6 +104,7 @@ impl Exchange {
                 None => Ok(()),
             };
         }
+
         let lease = self.lease().await?;
         let (own, others) = self.read_reports().await?;
         for limit in limits.iter() {
@@ -112,11 +115,13 @@ impl Exchange {
                 &others.collect::<Vec<_>>(),
             );
         }
+
         let elapsed = mem::replace(&mut self.last_measured, Instant::now()).elapsed();
         let demand = limits.iter().map(|limit| {
             let demand = limit.demand(elapsed);
             (limit.name().to_owned(), demand)
         });
+
         let report: Report = demand.collect();
         if own.is_none_or(|own| has_changed(&own, &report)) {
             let value = serde_json::to_vec(&report).expect("names and numbers can be serialised");

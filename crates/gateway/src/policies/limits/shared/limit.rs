@@ -99,6 +99,7 @@ impl SharedLimit {
         state.clients.values_mut().for_each(|client| {
             client.is_contended = false;
         });
+
         for (client, demand) in others.iter().copied().flatten() {
             if *demand > self.rate * equal
                 && let Some(client) = state.add(*client, equal)
@@ -106,6 +107,7 @@ impl SharedLimit {
                 client.is_contended = true;
             }
         }
+
         for (key, client) in &mut state.clients {
             let demand = |published: &Demand| published.get(key).copied().unwrap_or_default();
             let elsewhere: f64 = others.iter().copied().map(demand).sum();
@@ -125,6 +127,7 @@ impl SharedLimit {
             client.demand = current.max(client.demand * DEMAND_DECAY);
             client.demand >= equal || client.is_contended
         });
+
         let clients = state
             .clients
             .iter()
@@ -210,6 +213,7 @@ mod tests {
             let mut rng = SmallRng::seed_from_u64(seed);
             let mut gateways = Self::new(demand.len());
             (0..demand.len()).for_each(|gateway| gateways.exchange(gateway));
+
             let mut allowed = 0;
             for millis in 0..10_000 {
                 for (gateway, demand) in demand.iter().enumerate() {

@@ -57,6 +57,7 @@ mod tests {
             let sum: f64 = shares.iter().sum();
             // The smallest share can be rounded up.
             assert!((0.999..1.1).contains(&sum), "{demand:?} of {rate}: {sum}");
+
             let mut both = demand.iter().zip(&shares);
             let is_served = both.all(|(own, share)| share * rate >= own * (1.0 - 1e-9));
             assert_eq!(is_served, total <= rate, "{demand:?} of {rate}: {shares:?}");

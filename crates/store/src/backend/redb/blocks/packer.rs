@@ -108,11 +108,13 @@ impl Packer {
         let mut previous = None;
         for (fragment, fragments) in self.queue.iter().zip(1..) {
             used += FRAGMENT_HEADER_BYTES + fragment.key.len();
+
             // The last key is also in the position of the block.
             let room = page_bytes.saturating_sub(used + fragment.key.len());
             if room < ROOM_BYTES_MIN {
                 return previous;
             }
+
             let cut = Cut {
                 page_bytes,
                 fragments,
@@ -140,10 +142,12 @@ impl Packer {
             last.remaining += rest.data.len() as u32;
             self.queue.push_front(rest);
         }
+
         let last = &fragments[cut.fragments - 1];
         let (key, offset) = (&last.key[..], last.offset);
         self.buffer.clear();
         format::encode(&fragments, cut.is_complete(), &mut self.buffer);
+
         // redb never adds a neighbour to a page that one pair fills, which would double the page.
         if let Some(padded) = cut.page_bytes.checked_sub(PAGE_OVERHEAD_BYTES + key.len()) {
             self.buffer.resize(padded, 0);

@@ -45,6 +45,7 @@ pub(crate) fn scan(
                 joined.extend_from_slice(fragment.data);
                 continue;
             }
+
             let value = if joined.is_empty() {
                 fragment.data
             } else {
@@ -57,6 +58,7 @@ pub(crate) fn scan(
             joined.clear();
         }
     }
+
     match joined.is_empty() {
         true => Ok(()),
         false => Err(missing_fragment()),

@@ -116,6 +116,7 @@ impl<'a> Merge<'a, '_> {
             while let Some(change) = changes.pop_front_if(|next| next.key().1[..] < *old.key) {
                 add(change, &mut self.packer, self.usage)?;
             }
+
             let end = old.offset.saturating_add(old.data.len() as u32);
             cursor.offset = if old.remaining > 0 { end } else { u32::MAX };
             match changes.front().filter(|next| next.key().1 == old.key) {
