@@ -10,6 +10,7 @@ mod generated;
 mod imports;
 mod manifests;
 mod reliability;
+mod shared_build;
 mod sources;
 
 use framework::root;

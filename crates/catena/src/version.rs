@@ -12,7 +12,7 @@ pub(crate) fn with_build() -> String {
 /// `features` are separated by commas.
 fn describe_build(profile: &str, features: &str) -> String {
     let remark = match profile {
-        "dev" => " (not optimised)",
+        "dev" => " (only the store is optimised)",
         "quick" => " (partly optimised)",
         "release" | "dist" => " (fully optimised)",
         _ => "",

@@ -12,10 +12,9 @@ pub(super) const PROGRAMS: [&str; 9] = [
 const ENDLESS: [&str; 3] = ["server", "run", "dev"];
 
 /// Ways to start the program from a checkout, which mean `catena`.
-const FROM_CHECKOUT: [&str; 7] = [
-    "cargo run --profile quick -- ",
-    "./target/quick/catena ",
-    "target/quick/catena ",
+const FROM_CHECKOUT: [&str; 6] = [
+    "./target/debug/catena ",
+    "target/debug/catena ",
     "cargo run --release -- ",
     "cargo run -- ",
     "./target/release/catena ",

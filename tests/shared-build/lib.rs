@@ -1,0 +1,9 @@
+//! Internal: lets `cargo run` and `cargo test` share their libraries. This crate has no code.
+//!
+//! Cargo builds a library with the features that any selected package asks for. `cargo test` also
+//! counts dev-dependencies, which add features such as tokio's `test-util`. After `cargo run`, it
+//! would therefore compile tokio and everything above it again.
+//!
+//! This crate is a default member of the workspace, and asks for the same features in its ordinary
+//! dependencies. `cargo install` and `cargo build -p catena` do not select it, so the program that
+//! users install does not get them.
