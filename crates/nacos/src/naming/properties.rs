@@ -51,8 +51,8 @@ const NACOS_WEIGHT_MAX: f64 = 10_000.0;
 const INTERVAL_KEY: &str = "preserved.heart.beat.interval";
 const TIMEOUT_KEY: &str = "preserved.heart.beat.timeout";
 
-/// The longest of these times. An instance whose client has died must disappear eventually.
-const TIME_MS_MAX: u64 = 3_600_000;
+/// The longest of these times, a week. An instance whose client has died must disappear eventually.
+const TIME_MS_MAX: u64 = 7 * 24 * 3_600_000;
 
 /// The properties that a request sets.
 #[derive(Clone, Debug, Default)]
@@ -294,25 +294,22 @@ impl Heartbeat {
         timeout: Duration::from_secs(15),
     };
 
-    /// The times in the metadata of an instance.
-    pub(super) fn of(instance: &Instance) -> Result<Self> {
-        let time = |key: &str, default| {
-            let Some(text) = instance.metadata.get(key) else {
-                return Ok(default);
-            };
-            let ms = text.parse().ok();
-            let ms = ms.filter(|ms| (1..=TIME_MS_MAX).contains(ms));
-            ms.map(Duration::from_millis)
-                .ok_or_else(|| refused(key, &format!("must be 1 to {TIME_MS_MAX} milliseconds")))
+    /// The times in the metadata of an instance. As in Nacos, a text that is no number means the default.
+    pub(super) fn of(instance: &Instance) -> Self {
+        let time = |key: &str| {
+            let ms: u64 = instance.metadata.get(key)?.parse().ok()?;
+            (ms > 0).then(|| Duration::from_millis(ms.min(TIME_MS_MAX)))
         };
+        let interval = time(INTERVAL_KEY).unwrap_or(Self::DEFAULT.interval);
+        let timeout = time(TIMEOUT_KEY).unwrap_or(Self::DEFAULT.timeout);
 
-        let interval = time(INTERVAL_KEY, Self::DEFAULT.interval)?;
-        let timeout = time(TIMEOUT_KEY, Self::DEFAULT.timeout)?;
-        if interval >= timeout {
-            let message = format!("must be less than {TIMEOUT_KEY}: {interval:?} ≥ {timeout:?}");
-            return Err(refused(INTERVAL_KEY, &message));
-        }
-        Ok(Self { interval, timeout })
+        // Nacos only marks a late instance as unhealthy. Here, it would vanish before each beat.
+        let timeout = if timeout > interval {
+            timeout
+        } else {
+            2 * interval
+        };
+        Self { interval, timeout }
     }
 }
 
@@ -365,7 +362,8 @@ pub(super) fn host(service: &Service, instance: &Instance, endpoint: &Endpoint) 
         "healthy": is_healthy,
         // The name of `healthy` in older clients.
         "valid": is_healthy,
-        "enabled": is_enabled(instance),
+        // Dubbo calls unhealthy instances too, as long as they are enabled.
+        "enabled": is_enabled(instance) && instance.status != Status::Draining,
         "ephemeral": !is_persistent(instance),
         "instanceHeartBeatInterval": time_ms(INTERVAL_KEY, 5000),
         "instanceHeartBeatTimeOut": time_ms(TIMEOUT_KEY, 15_000),
@@ -458,6 +456,36 @@ fn scheme(metadata: &BTreeMap<String, String>) -> Result<Scheme> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn any_heartbeat_times_leave_room_for_the_next_beat() {
+        for (metadata, expected_ms) in [
+            (format!("{TIMEOUT_KEY}=5000"), (5000, 10_000)),
+            (
+                format!("{INTERVAL_KEY}=3000,{TIMEOUT_KEY}=3000"),
+                (3000, 6000),
+            ),
+            (
+                format!("{INTERVAL_KEY}=500,{TIMEOUT_KEY}=2000"),
+                (500, 2000),
+            ),
+            (format!("{TIMEOUT_KEY}=86400000"), (5000, 86_400_000)),
+            (
+                format!("{TIMEOUT_KEY}={}", i64::MAX),
+                (5000, TIME_MS_MAX.into()),
+            ),
+            (format!("{INTERVAL_KEY}=0,{TIMEOUT_KEY}=3s"), (5000, 15_000)),
+        ] {
+            let mut instance = Instance::new("shop".parse().unwrap(), "a", Vec::new());
+            instance.metadata = parse_metadata(&metadata).ok().unwrap();
+            let Heartbeat { interval, timeout } = Heartbeat::of(&instance);
+            assert_eq!(
+                (interval.as_millis(), timeout.as_millis()),
+                expected_ms,
+                "{metadata}"
+            );
+        }
+    }
 
     #[test]
     fn weights_are_scaled() {

@@ -114,7 +114,7 @@ pub(super) async fn beat(State(naming): State<Naming>, mut params: Params) -> Re
     };
 
     let (code, heartbeat) = match store.change(&target, &renew).await? {
-        Some(instance) => (BEAT_ACCEPTED, Heartbeat::of(&instance)?),
+        Some(instance) => (BEAT_ACCEPTED, Heartbeat::of(&instance)),
         None => (BEAT_UNKNOWN, Heartbeat::DEFAULT),
     };
     Ok(Json(json!({

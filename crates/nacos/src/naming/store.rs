@@ -101,7 +101,7 @@ impl Store {
     /// is no key. Returns whether it was written.
     async fn write(&self, instance: &Instance, revision: i64) -> Result<bool> {
         let (key, value) = (self.key(instance), native_value(instance)?);
-        let ttl = Heartbeat::of(instance)?.timeout.as_secs_f64().ceil() as i64;
+        let ttl = Heartbeat::of(instance).timeout.as_secs_f64().ceil() as i64;
         if revision == 0 {
             self.check_limits(&instance.service).await?;
         }

@@ -220,7 +220,8 @@ async fn other_instances_are_listed_but_keep_their_registration(fixture: &Fixtur
     gateway
         .hosts(&format!("{service}&healthyOnly=true"), 0)
         .await?;
-    ensure!(gateway.hosts(&service, 1).await?[0]["healthy"] == false);
+    let hosts = gateway.hosts(&service, 1).await?;
+    ensure!(hosts[0]["healthy"] == false && hosts[0]["enabled"] == false);
     Ok(())
 }
 
@@ -234,14 +235,6 @@ async fn requests_that_cannot_work_are_refused(fixture: &Fixture) -> Result<()> 
         (format!("{SHOP}&weight=10001"), "from 0 to 10000"),
         (format!("{SHOP}&enabled=maybe"), "true or false"),
         (format!("{SHOP}&metadata=secure=maybe"), "true or false"),
-        (
-            format!("{SHOP}&metadata=preserved.heart.beat.timeout=9999999"),
-            "1 to 3600000",
-        ),
-        (
-            format!("{SHOP}&metadata=preserved.heart.beat.interval=15000"),
-            "less than",
-        ),
     ] {
         let error = gateway
             .send(&format!("POST /instance?{query}"), 400)
