@@ -23,6 +23,8 @@ const SUMMARIES: [(&str, &str); 4] = [
 /// Settings whose variables are for `catena ctl`, which is usually run from the same shell.
 const FOR_CLIENTS: [&str; 4] = ["endpoints", "cacert", "cert", "key"];
 
+const PORT_OFFSET: &str = "port-offset";
+
 const AFTER_HELP: &str = "The services take the settings of `catena run`; --help lists them.";
 
 const AFTER_LONG_HELP: &str = "\
@@ -97,6 +99,13 @@ impl ServiceFlags {
         protect_databases(&mut values);
         values.check().map_err(anyhow::Error::msg)?;
         self.apply_ports(&mut values)?;
+        if let Some(offset) = self.0.get_one::<u16>(PORT_OFFSET) {
+            ensure!(
+                mode != Mode::MembersOnly,
+                "--{PORT_OFFSET} moves the services, and --members-only starts none"
+            );
+            ports::move_defaults(&mut values, *offset)?;
+        }
         Ok((values, warnings))
     }
 
@@ -187,6 +196,7 @@ impl clap::Args for ServiceFlags {
                     .iter()
                     .filter_map(|module| port_argument(*module, mode)),
             )
+            .arg(offset_argument())
             .args(defaults.iter().map(|setting| argument(setting, mode)))
             .after_help(AFTER_HELP)
             .after_long_help(AFTER_LONG_HELP)
@@ -209,6 +219,18 @@ fn argument(setting: &Setting, mode: Mode) -> Arg {
         default => format!("{summary} [default: {default}]"),
     };
     argument.help_heading(None).help(short).long_help(long)
+}
+
+fn offset_argument() -> Arg {
+    Arg::new(PORT_OFFSET)
+        .long(PORT_OFFSET)
+        .value_name("N")
+        .value_parser(clap::value_parser!(u16))
+        .help("Add N to all default ports but the store's")
+        .long_help(
+            "Add N to all default ports but the store's, to leave 8080, 9000 and 50051 to your \
+             own services",
+        )
 }
 
 fn port_argument(module: &dyn Module, mode: Mode) -> Option<Arg> {

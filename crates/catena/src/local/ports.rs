@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use catena_app::module::{Module, Source, Values};
+use catena_gateway::nacos;
 use catena_util::platform::{IS_LINUX, listen_alone};
 
 use crate::modules;
@@ -25,6 +26,36 @@ pub(super) fn default_port(module: &dyn Module) -> u16 {
 /// The name of the setting with the address on which a service listens.
 pub(super) fn listen_setting(module: &dyn Module) -> String {
     format!("{}.listen", module.name())
+}
+
+/// Applies `--port-offset` to the ports that nobody has set.
+pub(super) fn move_defaults(values: &mut Values, offset: u16) -> Result<()> {
+    let moved = |text: &str| {
+        let Address { host, port } = Address::parse(text)?;
+        let moved = port.checked_add(offset);
+        let moved = moved
+            .with_context(|| format!("--port-offset {offset} moves port {port} past 65535"))?;
+        anyhow::Ok(format!("{host}:{moved}"))
+    };
+
+    for module in modules::started(values) {
+        let name = listen_setting(module);
+        if values.given(&name).is_none() && default_port(module) != 0 {
+            values.set_default(&name, &moved(values.text(&name))?);
+        }
+    }
+
+    if values.given(nacos::LISTEN_SETTING).is_none()
+        && let Some(address) = nacos::address(values)
+    {
+        values.set(
+            nacos::LISTEN_SETTING,
+            &moved(&address)?,
+            Source::Flag,
+            "--port-offset",
+        );
+    }
+    Ok(())
 }
 
 /// The address of a service.

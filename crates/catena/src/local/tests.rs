@@ -157,3 +157,24 @@ fn port_that_is_taken_for_ipv6_is_in_use() {
         assert!(ReservedPort::reserve(taken.local_addr().unwrap().port()).is_err());
     }
 }
+
+#[test]
+fn port_offset_moves_only_the_ports_that_nobody_has_set() {
+    let moved = values("--port-offset=10000 --grpc-port=7000 --nacos", "");
+    for (name, port) in [
+        ("gateway.listen", 18080),
+        ("gateway.nacos-listen", 18848),
+        ("console.listen", 19000),
+        ("collector.listen", 14318),
+        ("user.listen", 7000),
+        ("chat.listen", 0),
+    ] {
+        assert_eq!(moved.text(name), format!("127.0.0.1:{port}"));
+    }
+
+    let error = read(Mode::Up, "--port-offset=20000", "").err().unwrap();
+    assert!(
+        error.to_string().contains("port 50051 past 65535"),
+        "{error}"
+    );
+}
