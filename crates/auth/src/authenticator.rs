@@ -78,11 +78,15 @@ impl Authenticator {
         }
     }
 
-    /// Whether the first issuer in the settings has issued a token.
+    /// Whether the first issuer in the settings has issued a token. Applications do not count.
     #[doc(hidden)]
     pub fn is_of_first_issuer(&self, identity: &Identity) -> Result<bool> {
         let state = self.state()?;
-        let first = state.settings.issuers.first();
+        let first = state
+            .settings
+            .issuers
+            .iter()
+            .find(|issuer| !issuer.is_application);
         Ok(first.is_some_and(|issuer| issuer.name == identity.issuer()))
     }
 
@@ -218,8 +222,8 @@ impl Authenticator {
     ) -> Result<Identity, InvalidToken> {
         let claims = Claims::unverified(token).ok_or(InvalidToken::UnknownKey)?;
         let mut issuers = state.settings.issuers.iter();
-        if !issuers.any(|issuer| issuer.name == claims.iss) {
-            return Err(InvalidToken::not_accepted("iss", &claims.iss));
+        if !issuers.any(|issuer| issuer.is_named(&claims.iss)) {
+            return Err(claims.unknown_issuer());
         }
         if let Some(shared) = self.inner.shared_tokens.get()
             && let Some((issuer, keys)) = state.publishing_issuer(&claims.iss)
@@ -244,6 +248,7 @@ impl Authenticator {
             .settings
             .issuers
             .iter()
+            .filter(|issuer| !issuer.is_application)
             .flat_map(|issuer| &issuer.keys);
         Ok(JwkSet {
             keys: keys.filter_map(Key::to_jwk).collect(),

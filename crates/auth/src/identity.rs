@@ -12,6 +12,7 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use crate::{
     AUTH_NOT_CONFIGURED, TOKEN_MISSING,
+    all_claims::AllClaims,
     revocation::{RevocableToken, RevocationId, Stamp},
 };
 
@@ -65,6 +66,7 @@ pub(crate) struct VerifiedClaims {
     /// The stamps for the account and for the subject. Tokens of other issuers have none, because the
     /// same name can mean another person there.
     pub(crate) subject_stamps: Option<[Stamp; 2]>,
+    pub(crate) all: AllClaims,
 }
 
 impl Identity {
@@ -84,15 +86,15 @@ impl Identity {
     /// The identity in the extensions of a request, such as `tonic::Request::extensions`. Fails with
     /// 401 if the path is public, and with [`AUTH_NOT_CONFIGURED`] if the program does not check tokens.
     pub fn of(extensions: &Extensions) -> Result<Self, Error> {
-        let missing = || {
-            match extensions.get::<PublicRequest>() {
+        let missing = || match extensions.get::<PublicRequest>() {
             Some(_) => Error::of(&TOKEN_MISSING).with_source(
-                "the handler needs an identity, but an access rule makes its path public, so no token is read",
+                "the handler needs an identity, but an access rule makes its path public, so no \
+                 token is read",
             ),
             None => Error::of(&AUTH_NOT_CONFIGURED).with_source(
-                "the handler needs an identity: start this service with --auth and the settings that `catena ctl auth public` prints",
+                "the handler needs an identity: start this service with --auth and the settings \
+                 that `catena ctl auth public` prints",
             ),
-        }
         };
         extensions.get::<Self>().cloned().ok_or_else(missing)
     }
@@ -105,6 +107,12 @@ impl Identity {
     /// The claim `iss`: who issued the token.
     pub fn issuer(&self) -> &str {
         &self.claims().issuer
+    }
+
+    /// A claim that is a string, an integer or a boolean, as text. A dot leads into an object, as in
+    /// `user.id`.
+    pub fn claim(&self, name: &str) -> Option<String> {
+        self.claims().all.scalar(name)
     }
 
     /// What the token permits.

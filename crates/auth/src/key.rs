@@ -19,6 +19,8 @@ pub(crate) struct Key {
     pub(crate) id: String,
     pub(crate) verifying: VerifyingKey,
     pub(crate) signing: Option<SigningKey>,
+    /// Whether the settings accept a secret of any length.
+    pub(crate) may_be_short: bool,
 }
 
 impl fmt::Debug for Key {
@@ -39,11 +41,25 @@ struct Fields {
     id: String,
     algorithm: String,
     key: String,
+    #[serde(default, rename = "allow-short")]
+    allow_short: bool,
 }
 
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let Fields { id, algorithm, key } = Fields::deserialize(from)?;
+        let Fields {
+            id,
+            algorithm,
+            key,
+            allow_short,
+        } = Fields::deserialize(from)?;
+        if allow_short && parse_algorithm(&algorithm) != Some(Algorithm::HS256) {
+            return Err(invalid("`allow-short` only with the algorithm HS256"));
+        }
+        if allow_short {
+            return Self::from_secret(id, catena_text::trim(&key).as_bytes(), true)
+                .map_err(invalid);
+        }
         Self::new(id, &algorithm, &key).map_err(invalid)
     }
 }
@@ -54,10 +70,13 @@ impl Key {
         let key = catena_text::trim(key).as_bytes();
         let algorithm = parse_algorithm(algorithm).ok_or(match algorithm {
             "ES512" => "another algorithm, because ES512 (the curve P-521) is not supported",
-            _ => "one of the algorithms HS256, RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and EdDSA",
+            _ => {
+                "one of the algorithms HS256, RS256, RS384, RS512, PS256, PS384, PS512, ES256, \
+                 ES384 and EdDSA"
+            }
         })?;
         if algorithm == Algorithm::HS256 {
-            return Self::from_secret(id, key);
+            return Self::from_secret(id, key, false);
         }
         if contains(key, b"ENCRYPTED PRIVATE KEY-----") || contains(key, b"Proc-Type:") {
             return Err("a key that is not encrypted: remove the passphrase with `openssl pkey`");
@@ -68,10 +87,12 @@ impl Key {
             true => {
                 let signing = SigningKey::from_pem(algorithm, key).ok_or(match algorithm {
                     Algorithm::ES256 => {
-                        "a private key on the curve P-256, as `openssl pkcs8 -topk8 -nocrypt` writes it"
+                        "a private key on the curve P-256, as `openssl pkcs8 -topk8 -nocrypt` \
+                         writes it"
                     }
                     Algorithm::ES384 => {
-                        "a private key on the curve P-384, as `openssl pkcs8 -topk8 -nocrypt` writes it"
+                        "a private key on the curve P-384, as `openssl pkcs8 -topk8 -nocrypt` \
+                         writes it"
                     }
                     Algorithm::EdDSA => {
                         "an Ed25519 private key, as `openssl genpkey -algorithm ed25519` writes it"
@@ -90,12 +111,14 @@ impl Key {
             id,
             verifying,
             signing,
+            may_be_short: false,
         })
     }
 
-    fn from_secret(id: String, secret: &[u8]) -> Result<Self, &'static str> {
+    fn from_secret(id: String, secret: &[u8], may_be_short: bool) -> Result<Self, &'static str> {
         let expected = "a secret of at least 32 bytes, such as `openssl rand -base64 32` prints";
-        if secret.len() < SECRET_BYTES_MIN || secret.starts_with(b"-----BEGIN") {
+        let bytes_min = if may_be_short { 1 } else { SECRET_BYTES_MIN };
+        if secret.len() < bytes_min || secret.starts_with(b"-----BEGIN") {
             return Err(expected);
         }
         let key = SigningKey::new(Algorithm::HS256, secret).ok_or(expected)?;
@@ -103,6 +126,7 @@ impl Key {
             id,
             verifying: key.verifying_key(),
             signing: Some(key),
+            may_be_short,
         })
     }
 

@@ -25,6 +25,7 @@
 //! No log, error or `Debug` output contains a token, a password or a key.
 
 mod access;
+mod all_claims;
 mod authenticator;
 mod clock;
 mod excerpt;

@@ -17,7 +17,7 @@ use catena_middleware::{
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 
 use crate::{
-    AccessRules, Authenticator, Identity, TOKEN_MISSING,
+    AccessRules, AuthSettings, Authenticator, Identity, TOKEN_MISSING,
     identity::PublicRequest,
     requirement::{BuiltInRoute, Requirement},
     revocation,
@@ -25,6 +25,9 @@ use crate::{
 
 /// What precedes the token in `Authorization`.
 const SCHEME: &str = "Bearer ";
+
+/// `{"` in base64.
+const TOKEN_START: &str = "eyJ";
 
 /// The query parameter for browsers, which cannot set headers of WebSockets and event streams.
 const TOKEN_PARAMETER: &str = "access_token=";
@@ -60,7 +63,7 @@ impl Authenticator {
         if let Some(identity) = request.extensions().get::<Identity>() {
             return requirement.check(identity);
         }
-        let token = SentToken::of(request)?.text;
+        let token = SentToken::of(request, self)?.text;
         requirement.check(&self.verify(token).await?)
     }
 }
@@ -128,7 +131,7 @@ impl AuthMiddleware {
     /// users and the chat pass on only the tokens that a rule has required.
     #[doc(hidden)]
     pub async fn passes_token_on(&self, request: &mut Request<Body>) -> bool {
-        let token = SentToken::of(request).ok();
+        let token = SentToken::of(request, &self.authenticator).ok();
         let token = token.filter(|token| token.header.is_some() && !self.is_operation(request));
         match token {
             Some(token) => self.authenticator.verify(token.text).await.is_ok(),
@@ -167,7 +170,7 @@ impl AuthMiddleware {
             return Ok(None);
         }
 
-        let token = SentToken::of(request)?;
+        let token = SentToken::of(request, &self.authenticator)?;
         let identity = self.authenticator.verify(token.text).await?;
         RequestContext::at_gateway(|request| request.set_user(identity.subject()));
         requirement.check(&identity)?;
@@ -206,7 +209,7 @@ struct SentToken<'a> {
 }
 
 impl<'a> SentToken<'a> {
-    fn of(request: &'a Request<Body>) -> Result<Self> {
+    fn of(request: &'a Request<Body>, authenticator: &Authenticator) -> Result<Self> {
         let mut values = request.headers().get_all(header::AUTHORIZATION).iter();
         let missing = || Error::of(&TOKEN_MISSING);
         let Some(header) = values.next() else {
@@ -222,13 +225,21 @@ impl<'a> SentToken<'a> {
         let value = std::str::from_utf8(header.as_bytes()).unwrap_or_default();
         let parts = value.trim_ascii().split_at_checked(SCHEME.len());
         let (scheme, token) = parts.unwrap_or_default();
-        match scheme.eq_ignore_ascii_case(SCHEME) {
-            true => Ok(Self {
-                text: token.trim_ascii(),
-                header: Some(header),
-            }),
-            false => Err(missing()),
-        }
+        let has_application =
+            |settings: Option<&AuthSettings>| settings.is_some_and(AuthSettings::has_application);
+        let text = if scheme.eq_ignore_ascii_case(SCHEME) {
+            token
+        } else if value.starts_with(TOKEN_START) && authenticator.with_settings(has_application) {
+            // The clients of many applications send their token without a scheme.
+            value
+        } else {
+            return Err(missing());
+        };
+
+        Ok(Self {
+            text: text.trim_ascii(),
+            header: Some(header),
+        })
     }
 
     /// The value of `Authorization` for calls to other services.
@@ -241,6 +252,8 @@ impl<'a> SentToken<'a> {
             {
                 Some(value.clone())
             }
+            // A team's own services expect the form that their clients send.
+            Some(value) if value.as_bytes() == self.text.as_bytes() => Some(value.clone()),
             _ => HeaderValue::try_from(format!("{SCHEME}{}", self.text)).ok(),
         }
     }

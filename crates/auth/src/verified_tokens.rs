@@ -47,7 +47,7 @@ impl Weighter<String, Entry> for EntryWeighter {
         let scopes = identity.scopes().iter();
         let scopes: usize = scopes.map(|scope| SCOPE_BYTES + scope.len()).sum();
         let names = identity.subject().len() + identity.issuer().len();
-        (ENTRY_BYTES + token.len() + names + scopes) as u64
+        (ENTRY_BYTES + token.len() + names + scopes + identity.claims().all.len()) as u64
     }
 }
 
@@ -110,6 +110,7 @@ mod tests {
             token_revocation_id: None,
             session_revocation_id: None,
             subject_stamps: None,
+            all: Default::default(),
         })
     }
 

@@ -12,7 +12,7 @@ use crate::{key::Key, remote_keys::KeySource};
 pub(crate) struct Issuer {
     /// The claim `iss`.
     pub(crate) name: String,
-    /// The values of the claim `aud` that are accepted.
+    /// The values of the claim `aud` that are accepted. Only an application can leave it empty, for any.
     pub(crate) audience: Vec<String>,
     pub(crate) keys: Vec<Key>,
     /// Where the issuer publishes its keys.
@@ -20,6 +20,9 @@ pub(crate) struct Issuer {
     pub(crate) claim_names: ClaimNames,
     /// Whether Catena signs the tokens, so that their subjects are its accounts and programs.
     pub(crate) is_catena: bool,
+    /// Whether a team's application signs the tokens for its own users. They need no `iss`, and grant
+    /// no scope. Catena neither signs with its keys nor publishes them.
+    pub(crate) is_application: bool,
 }
 
 /// The claims that the tokens of an issuer have in place of the usual ones.
@@ -39,7 +42,9 @@ pub(crate) struct ClaimNames {
 )]
 struct Fields {
     issuer: String,
-    #[serde(deserialize_with = "names")]
+    #[serde(default)]
+    application: bool,
+    #[serde(default, deserialize_with = "names")]
     audience: Vec<String>,
     #[serde(default)]
     keys: Vec<Key>,
@@ -50,6 +55,28 @@ struct Fields {
     subject_claim: Option<String>,
     #[serde(default, deserialize_with = "claim_names")]
     scope_claims: Vec<String>,
+}
+
+impl Fields {
+    /// Checks the settings that depend on `application`. The error says what is expected.
+    fn check_kind(&self) -> Result<(), &'static str> {
+        if !self.application && self.audience.is_empty() {
+            Err(
+                "an `audience` that is not empty, or `application: true` for your own tokens \
+                 without one",
+            )
+        } else if !self.application && self.keys.iter().any(|key| key.may_be_short) {
+            Err("`allow-short` only with `application: true`")
+        } else if self.application && (self.keys.is_empty() || self.jwks_url.is_some()) {
+            Err("`keys` and no `jwks-url` with `application: true`")
+        } else if self.application && !self.scope_claims.is_empty() {
+            Err("no `scope-claims` with `application: true`, whose tokens grant no scope")
+        } else if self.audience.is_empty() && self.audience_claim.is_some() {
+            Err("an `audience` together with `audience-claim`")
+        } else {
+            Ok(())
+        }
+    }
 }
 
 /// A string, a numeric id, or a list of strings.
@@ -96,8 +123,9 @@ fn is_claim_name(name: &str) -> bool {
 impl<'de> Deserialize<'de> for Issuer {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let fields = Fields::deserialize(from)?;
+        fields.check_kind().map_err(invalid::<D::Error>)?;
         let audience = fields.audience;
-        if fields.issuer.is_empty() || audience.is_empty() || audience.contains(&String::new()) {
+        if fields.issuer.is_empty() || audience.contains(&String::new()) {
             return Err(invalid("an issuer and an audience that are not empty"));
         }
 
@@ -125,6 +153,7 @@ impl<'de> Deserialize<'de> for Issuer {
             keys: fields.keys,
             key_source,
             is_catena: false,
+            is_application: fields.application,
             claim_names: ClaimNames {
                 audience: fields.audience_claim,
                 subject: fields.subject_claim,
@@ -137,6 +166,13 @@ impl<'de> Deserialize<'de> for Issuer {
 impl Issuer {
     /// The key that signs new tokens.
     pub(crate) fn signing_key(&self) -> Option<&Key> {
-        self.keys.iter().find(|key| key.signing.is_some())
+        self.keys
+            .iter()
+            .find(|key| key.signing.is_some() && !self.is_application)
+    }
+
+    /// Whether a token with this claim `iss` can be of this issuer. A missing claim is empty.
+    pub(crate) fn is_named(&self, iss: &str) -> bool {
+        self.name == iss || (self.is_application && iss.is_empty())
     }
 }

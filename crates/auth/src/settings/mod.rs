@@ -81,7 +81,9 @@ impl<'de> Deserialize<'de> for AuthSettings {
             .iter()
             .position(|issuer| issuer.signing_key().is_some());
 
-        let with_keys = issuers.iter().position(|issuer| !issuer.keys.is_empty());
+        let with_keys = issuers
+            .iter()
+            .position(|issuer| !issuer.keys.is_empty() && !issuer.is_application);
         if let Some(index) = signing.or(with_keys) {
             issuers[index].is_catena = true;
         }
@@ -95,6 +97,19 @@ impl<'de> Deserialize<'de> for AuthSettings {
 
         if settings.issuers.is_empty() {
             return Err(invalid("at least one issuer"));
+        }
+        // With a shared name, the application's user 7 would be the other issuer's user 7.
+        let (applications, others): (Vec<_>, Vec<_>) = settings
+            .issuers
+            .iter()
+            .partition(|issuer| issuer.is_application);
+        if applications
+            .iter()
+            .any(|application| others.iter().any(|other| other.name == application.name))
+        {
+            return Err(invalid(
+                "an `issuer` of its own for each `application: true`",
+            ));
         }
         if settings.login.is_some() && settings.signing_key().is_none() {
             return Err(invalid(
@@ -124,6 +139,11 @@ impl AuthSettings {
     #[doc(hidden)]
     pub fn can_sign(&self) -> bool {
         self.signing_key().is_some()
+    }
+
+    /// Whether a team's application is among the issuers.
+    pub(crate) fn has_application(&self) -> bool {
+        self.issuers.iter().any(|issuer| issuer.is_application)
     }
 
     /// The issuer and the key for new tokens.

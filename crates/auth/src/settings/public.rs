@@ -14,19 +14,18 @@ impl AuthSettings {
     /// keys and no logins. It is JSON, which is also valid YAML.
     ///
     /// With `jwks_url`, the file names this URL in place of the keys, so it stays valid when the keys
-    /// are replaced. Fails if a key is a secret for HS256, which has no public half.
+    /// are replaced. Fails if a key is a secret for HS256, which has no public half. Issuers with
+    /// `application: true` are left out: their tokens are for the gateway.
     pub fn public_file(&self, jwks_url: Option<&str>) -> Result<String> {
-        let with_keys = self.issuers.iter().filter(|issuer| !issuer.keys.is_empty());
+        let issuers = self.issuers.iter().filter(|issuer| !issuer.is_application);
+        let with_keys = issuers.clone().filter(|issuer| !issuer.keys.is_empty());
         let names: BTreeSet<_> = with_keys.map(|issuer| &issuer.name).collect();
         if jwks_url.is_some() && names.len() != 1 {
             // A key set does not name issuers, so each issuer could sign the tokens of the others.
             return Err(refusal("a JWKS URL needs exactly one issuer with `keys`"));
         }
 
-        let issuers = self
-            .issuers
-            .iter()
-            .map(|issuer| public_issuer(issuer, jwks_url));
+        let issuers = issuers.map(|issuer| public_issuer(issuer, jwks_url));
         let issuers: Vec<_> = issuers.collect::<Result<_>>()?;
         let mut table = json!({"issuers": issuers, "access": self.access.to_settings()});
         if !self.user_managers.is_empty() {
@@ -69,7 +68,8 @@ fn public_issuer(issuer: &Issuer, jwks_url: Option<&str>) -> Result<Value> {
 fn public_key(key: &Key) -> Result<Value> {
     let Some(der) = key.verifying.to_key_info() else {
         return Err(refusal(
-            "a secret for HS256 has no public half: replace it with a key for ES256, as `catena ctl auth init` creates it",
+            "a secret for HS256 has no public half: replace it with a key for ES256, as `catena \
+             ctl auth init` creates it",
         ));
     };
     let text = BASE64_STANDARD.encode(der);

@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 
 use super::InvalidToken;
 use crate::{
+    all_claims::{find, scalar},
     revocation::{RevocationId, Stamp},
     settings::{ClaimNames, Issuer},
 };
@@ -37,6 +38,7 @@ pub(super) struct Header {
 /// The claims. Times are in seconds since 1970. A claim that is `null` counts as missing.
 #[derive(Debug)]
 pub(crate) struct Claims {
+    /// Empty if it is missing.
     pub(crate) iss: String,
     pub(crate) exp: i64,
     pub(crate) nbf: Option<i64>,
@@ -45,14 +47,14 @@ pub(crate) struct Claims {
     /// The session that the token belongs to.
     pub(crate) sid: Option<String>,
     /// All claims, for those whose names depend on the issuer.
-    all: Map<String, Value>,
+    pub(super) all: Map<String, Value>,
 }
 
 impl Claims {
     /// Fails if a claim that has the same name for all issuers is missing or has the wrong type.
     pub(super) fn new(all: Map<String, Value>) -> Result<Self, InvalidToken> {
         Ok(Self {
-            iss: text(&all, "iss")?.ok_or_else(|| missing("iss"))?,
+            iss: text(&all, "iss")?.unwrap_or_default(),
             exp: seconds(&all, "exp")?.ok_or_else(|| missing("exp"))?,
             nbf: seconds(&all, "nbf")?,
             iat: seconds(&all, "iat")?,
@@ -68,12 +70,25 @@ impl Claims {
         Self::new(parse(parts.nth(1)?)?).ok()
     }
 
+    /// The error if no issuer has the name in this token.
+    pub(crate) fn unknown_issuer(&self) -> InvalidToken {
+        if self.iss.is_empty() {
+            missing("iss")
+        } else {
+            InvalidToken::not_accepted("iss", &self.iss)
+        }
+    }
+
     /// Checks that the token is meant for one of the `accepted` audiences.
     pub(super) fn check_audience(
         &self,
         names: &ClaimNames,
         accepted: &[String],
     ) -> Result<(), InvalidToken> {
+        if accepted.is_empty() {
+            return Ok(());
+        }
+
         let has = |name| find(&self.all, name).is_some();
         let name = match &names.audience {
             Some(name) => name.as_str(),
@@ -96,10 +111,16 @@ impl Claims {
     }
 
     /// Whom the token stands for.
-    pub(super) fn subject(&self, names: &ClaimNames) -> Result<String, InvalidToken> {
-        let name = names.subject.as_deref().unwrap_or("sub");
-        let subject = text(&self.all, name)?.filter(|subject| !subject.is_empty());
-        subject.ok_or_else(|| missing(name))
+    pub(super) fn subject(&self, issuer: &Issuer) -> Result<String, InvalidToken> {
+        let name = issuer.claim_names.subject.as_deref().unwrap_or("sub");
+        let subject = if issuer.is_application {
+            scalar(&self.all, name)
+        } else {
+            text(&self.all, name)?
+        };
+        subject
+            .filter(|subject| !subject.is_empty())
+            .ok_or_else(|| missing(name))
     }
 
     /// The scopes in all claims that the settings name, or else in the first of the usual claims
@@ -159,19 +180,6 @@ impl Claims {
     fn revocation_id(&self, claim: &str, id: &str) -> Option<RevocationId> {
         (!id.is_empty()).then(|| RevocationId::new(claim, &self.iss, id))
     }
-}
-
-/// The claim with this name. A dot is either a part of a name, as in `https://example.com/roles`,
-/// or leads into an object, as in `realm_access.roles`.
-fn find<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
-    let nested = || {
-        name.match_indices('.')
-            .find_map(|(dot, _)| find(claims.get(&name[..dot])?.as_object()?, &name[dot + 1..]))
-    };
-    claims
-        .get(name)
-        .filter(|value| !value.is_null())
-        .or_else(nested)
 }
 
 fn text(claims: &Map<String, Value>, name: &str) -> Result<Option<String>, InvalidToken> {

@@ -10,8 +10,8 @@ use super::{
     claims::{Header, parse},
 };
 use crate::{
-    Identity, excerpt::excerpt, identity::VerifiedClaims, key::Key, settings::Issuer,
-    signatures::parse_algorithm,
+    Identity, all_claims::AllClaims, excerpt::excerpt, identity::VerifiedClaims, key::Key,
+    settings::Issuer, signatures::parse_algorithm,
 };
 
 /// The tolerated difference between the clocks of two machines, in seconds.
@@ -56,7 +56,7 @@ pub(crate) fn verify<'a>(
     for (issuer, key) in keys {
         let is_named = header.kid.as_ref().is_none_or(|id| *id == key.id);
         // Issuers can have the same keys, or other keys with the same ids.
-        if claims.iss != issuer.name || !is_named || algorithm != key.verifying.algorithm() {
+        if !issuer.is_named(&claims.iss) || !is_named || algorithm != key.verifying.algorithm() {
             continue;
         }
         if !key.verifying.verify(message.as_bytes(), &signature) {
@@ -93,15 +93,21 @@ pub(crate) fn check_claims(
         }
     }
 
-    let subject = claims.subject(&issuer.claim_names)?;
+    let subject = claims.subject(issuer)?;
+    let scopes = if issuer.is_application {
+        Vec::new()
+    } else {
+        claims.scopes(&issuer.claim_names)?
+    };
     Ok(Identity::new(VerifiedClaims {
         token_revocation_id: claims.token_revocation_id(),
         session_revocation_id: claims.session_revocation_id(),
         subject_stamps: claims.subject_stamps(&subject, issuer),
         subject,
-        scopes: claims.scopes(&issuer.claim_names)?,
+        scopes,
         expires: claims.exp + LEEWAY_SECS,
-        issuer: claims.iss,
+        issuer: issuer.name.clone(),
+        all: AllClaims::new(&claims.all),
     }))
 }
 
