@@ -1,6 +1,6 @@
 //! The crate's errors, by what the caller can do about them.
 
-use crate::{Ulid, model::LENIENT};
+use crate::{Ulid, layout::PREFIX, model::LENIENT};
 
 /// A result with this crate's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -72,6 +72,10 @@ pub enum Error {
 
 fn bad_name(what: &str, name: &str) -> String {
     match what {
+        PREFIX => format!(
+            "cannot use the prefix {name:?}: there can be 8 prefixes such as /shop/, of up to 256 \
+             bytes and without wildcards; /services/ and /microservices/ are always read"
+        ),
         LENIENT => format!(
             "invalid service name {name:?}: use 1 to 128 bytes of letters, digits, '-', '.', '_' \
              and single '/', with a letter or digit last"

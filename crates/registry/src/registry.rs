@@ -19,8 +19,11 @@ use crate::{
     ClientSlot, Discovery, Error, Instance, Layout, OnConflict, Override, RegisterOptions,
     Registrar, Registration, RegistrationState, RegistryOptions, Result, ServiceInfo, ServiceName,
     ServiceSettings, Snapshot, Subscriber, Ulid, Watcher,
-    discover::{DiskCache, FollowedServices, Lister, Listing, ServiceWatch, UnreadableKey, View},
-    layout::{self, Area, EntryKind},
+    discover::{
+        DiskCache, FollowedServices, Lister, Listing, RecentSearch, ServiceWatch, StoredInstance,
+        UnreadableKey, View,
+    },
+    layout::{self, EntryKind, Prefixes},
     model::check_name,
     register::{COMMANDS_MAX, Counters, RegistrationTask, StoreContext, claim_slot, subscribers},
     store,
@@ -39,6 +42,7 @@ struct Inner {
     disk_cache: Option<Arc<DiskCache>>,
     followed_services: Arc<FollowedServices>,
     registered: Mutex<Vec<TrackedRegistration>>,
+    recent_search: RecentSearch,
     tasks: TaskTracker,
     _closing: DropGuard,
 }
@@ -87,13 +91,13 @@ impl Registry {
                 followed_services: Arc::new(FollowedServices::new(disk_cache.clone())),
                 disk_cache,
                 registered: Mutex::default(),
+                recent_search: RecentSearch::default(),
                 tasks: TaskTracker::new(),
                 _closing: closing.drop_guard(),
             }),
         };
 
-        let area = Area::Settings.services_prefix(&registry.inner.options.namespace);
-        let key = area.unwrap_or_default();
+        let key = Prefixes::key(registry.namespace());
         registry.spawn_until_closed(store::monitor(registry.kv(), key.into(), status_sender));
         if let Some(disk_cache) = &registry.inner.disk_cache {
             let writing = disk_cache.clone().run(registry.inner.store.closing.clone());
@@ -169,6 +173,57 @@ impl Registry {
     /// The keys of a service that discovery cannot read.
     pub async fn unreadable_keys(&self, service: &ServiceName) -> Result<Vec<UnreadableKey>> {
         self.lister().unreadable(service).await
+    }
+
+    /// The services of [`listing`](Self::listing), for callers that ask often. Those that need a search
+    /// of the store can be `age_max` old, and older in a large store.
+    #[doc(hidden)]
+    pub async fn service_names(&self, age_max: Duration) -> Result<BTreeSet<ServiceName>> {
+        let prefixed = self.services().await?;
+
+        let recent = &self.inner.recent_search;
+        if recent.claim(age_max) {
+            let StoreContext { kv, namespace, .. } = self.inner.store.clone();
+            self.spawn_until_closed(recent.clone().record(async move {
+                let lister = Lister {
+                    kv: &*kv,
+                    namespace: &namespace,
+                };
+                Ok(BTreeSet::from_iter(lister.search().await?.services))
+            }));
+        }
+
+        let mut names = recent.services().await;
+        names.extend(prefixed.into_iter().map(|service| service.name));
+        Ok(names)
+    }
+
+    /// Reads an instance from the store, and not from the state of discovery, which can be behind.
+    #[doc(hidden)]
+    pub async fn stored_instance(
+        &self,
+        service: &ServiceName,
+        id: &str,
+    ) -> Result<Option<StoredInstance>> {
+        self.lister().stored_instance(service, id).await
+    }
+
+    /// The prefixes that [`add_prefix`](Self::add_prefix) has added.
+    pub async fn prefixes(&self) -> Result<BTreeSet<String>> {
+        Ok(Prefixes::read(&*self.kv(), self.namespace())
+            .await?
+            .prefixes)
+    }
+
+    /// Makes all processes of the namespace read `{prefix}/{service}/{id}` as an instance of
+    /// `service`, within a few seconds. Returns whether the prefix is new.
+    pub async fn add_prefix(&self, prefix: &str) -> Result<bool> {
+        Prefixes::set(&*self.kv(), self.namespace(), prefix, true).await
+    }
+
+    /// Removes a prefix. Returns whether it had been added.
+    pub async fn remove_prefix(&self, prefix: &str) -> Result<bool> {
+        Prefixes::set(&*self.kv(), self.namespace(), prefix, false).await
     }
 
     fn lister(&self) -> Lister<'_> {
@@ -303,13 +358,29 @@ impl Registry {
         if !options.layouts.contains(&Layout::Native) {
             options.layouts.insert(0, Layout::Native);
         }
-        self.register_as(EntryKind::Copy, instance, options).await
+        self.register_as(EntryKind::Copy, None, instance, options)
+            .await
+    }
+
+    /// Like [`register_with_copies`](Self::register_with_copies), but gives up the copies for good
+    /// once another service registers among them. All instances of this service have `own_label`,
+    /// and `options` has the native layout.
+    #[doc(hidden)]
+    pub async fn register_yielding(
+        &self,
+        instance: Instance,
+        options: RegisterOptions,
+        own_label: &'static str,
+    ) -> Result<Registration> {
+        self.register_as(EntryKind::Copy, Some(own_label), instance, options)
+            .await
     }
 
     // Boxed, so that only this crate compiles the future.
     fn register_as(
         &self,
         entry_kind: EntryKind,
+        yields_without: Option<&'static str>,
         mut instance: Instance,
         mut options: RegisterOptions,
     ) -> BoxFuture<'_, Result<Registration>> {
@@ -346,8 +417,14 @@ impl Registry {
             let (ttl, on_conflict) = (options.ttl, options.on_conflict);
             let (commands, received) = mpsc::channel(COMMANDS_MAX);
             let store = self.inner.store.clone();
-            let (task, mut state) =
-                RegistrationTask::new(store, instance.clone(), options, entry_kind, received);
+            let (task, mut state) = RegistrationTask::new(
+                store,
+                instance.clone(),
+                options,
+                entry_kind,
+                yields_without,
+                received,
+            );
             self.track(TrackedRegistration {
                 service: instance.service.clone(),
                 id: instance.id.clone(),
@@ -390,7 +467,7 @@ impl Registry {
 #[async_trait]
 impl Registrar for Registry {
     async fn register(&self, instance: Instance, options: RegisterOptions) -> Result<Registration> {
-        self.register_as(EntryKind::Independent, instance, options)
+        self.register_as(EntryKind::Independent, None, instance, options)
             .await
     }
 }

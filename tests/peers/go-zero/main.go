@@ -1,5 +1,6 @@
 // Registers with the publisher of go-zero's package core/discov, and discovers with its subscriber.
 //
+//	PROGRAM ENDPOINT call SERVICE
 //	PROGRAM ENDPOINT discover SERVICE
 //	PROGRAM ENDPOINT register SERVICE ADDRESS
 //
@@ -23,9 +24,13 @@ func main() {
 	log.SetFlags(0)
 	logx.Disable()
 	if len(os.Args) < 4 {
-		log.Fatal("usage: ENDPOINT discover SERVICE | ENDPOINT register SERVICE ADDRESS")
+		log.Fatal("usage: ENDPOINT call|discover SERVICE | ENDPOINT register SERVICE ADDRESS")
 	}
 	endpoints, service := []string{os.Args[1]}, os.Args[3]
+	if os.Args[2] == "call" {
+		countCalls(endpoints, service)
+		return
+	}
 	if os.Args[2] == "discover" {
 		discover(endpoints, service)
 		return

@@ -45,7 +45,10 @@ impl fmt::Display for NoInstance {
         let counts = [
             (self.disabled, "disabled"),
             (self.not_up, "not up"),
-            (self.no_endpoint, "without a usable endpoint"),
+            (
+                self.no_endpoint,
+                "without a usable endpoint (a route can name the `protocol`)",
+            ),
             (
                 self.only_tls,
                 "only reachable over TLS, which this client has turned off",

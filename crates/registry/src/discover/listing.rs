@@ -1,42 +1,29 @@
 //! Lists the services in the store, and the keys that discovery cannot read.
-//!
-//! Most layouts have a prefix that all services share. go-zero and grpc naming have none: a key
-//! such as `shop/order/7587862094724130561` can be anywhere in the store. To find their services,
-//! all keys are read without their values. A key that ends in a lease id or an address is a
-//! candidate, and its value decides.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use bytes::Bytes;
 use catena_client::{
     Kv,
     pb::{KeyValueView, RangeRequest},
     request,
 };
-use tracing::debug;
 
 use super::{
     ServiceInfo,
     read_area::read_area,
+    search::Search,
     service_table::{History, ServiceTable},
 };
 use crate::{
-    Endpoint, Result, ServiceName,
-    layout::{self, Area},
+    Endpoint, Instance, Layout, Result, ServiceName,
+    layout::{
+        self, Area, Prefixes, Unreadable,
+        foreign::{self, Place},
+    },
 };
-
-/// The number of keys in one response of the search.
-const PAGE_KEYS: i64 = 2000;
-
-/// The most pages of the search. A store that holds mostly other data is not read to its end.
-const PAGES_MAX: usize = 250;
-
-/// The most values that the search reads, with one request each.
-const CANDIDATES_MAX: usize = 5000;
-
-/// The most values that the search reads below one prefix. Other data also has numbered keys, such
-/// as the messages of a chat room.
-const CANDIDATES_PER_PREFIX_MAX: usize = 4;
 
 /// The services of all layouts, and the keys that discovery cannot read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,7 +33,7 @@ pub struct Listing {
     pub services: Vec<ServiceName>,
     /// The keys that discovery ignores.
     pub unreadable: Vec<UnreadableKey>,
-    /// Whether the whole store was searched for the services of go-zero and grpc naming. The search
+    /// Whether the whole store was searched for the services of other frameworks. The search
     /// ends early if the store has very many keys, or does not let the user read all of them.
     pub is_complete: bool,
 }
@@ -61,6 +48,26 @@ pub struct UnreadableKey {
     pub reason: String,
 }
 
+/// An instance as it is stored now, and the keys under which other frameworks find it.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct StoredInstance {
+    /// With its override.
+    pub instance: Arc<Instance>,
+    pub other_keys: Vec<OtherKey>,
+}
+
+/// A key of an instance that clients of another framework read. These clients know no overrides.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct OtherKey {
+    pub key: String,
+    /// Whether Catena writes the key, and so applies overrides to it. If not, the program writes it.
+    pub is_written_by_catena: bool,
+    /// Whether Catena writes the weight into the value.
+    pub carries_weight: bool,
+}
+
 /// Reads the services of a namespace from the store.
 pub(crate) struct Lister<'a> {
     pub(crate) kv: &'a dyn Kv,
@@ -72,7 +79,7 @@ impl Lister<'_> {
     pub(crate) async fn prefixed_services(&self) -> Result<(Vec<ServiceInfo>, Vec<UnreadableKey>)> {
         let mut found: BTreeMap<ServiceName, usize> = BTreeMap::new();
         let mut unreadable = Vec::new();
-        for area in Area::ALL {
+        for area in Area::LISTED {
             let Some(prefix) = area.services_prefix(self.namespace) else {
                 continue;
             };
@@ -80,13 +87,23 @@ impl Lister<'_> {
             for kv in self.read(request::get_prefix(prefix.clone())).await? {
                 let key = String::from_utf8_lossy(&kv.key);
                 let rest = key.strip_prefix(&prefix).unwrap_or_default();
-                match layout::service_of(area, rest, &kv.value) {
+                let is_of_service = match area {
+                    Area::Settings => Ok(key != Prefixes::key(self.namespace)),
+                    // Applications keep other data below `/services/` too.
+                    Area::Plain => foreign::is_registration(Place::Plain, &kv),
+                    _ => Ok(true),
+                };
+                if is_of_service == Ok(false) {
+                    continue;
+                }
+
+                match is_of_service.and_then(|_| layout::service_of(area, rest, &kv.value)) {
                     // The native layout is read first, so the original is in another namespace.
                     Ok(name) if !found.contains_key(&name) && layout::is_copy(&kv.value) => {}
                     Ok(name) => {
                         *found.entry(name).or_default() += usize::from(area != Area::Settings)
                     }
-                    Err(layout::Unreadable(reason)) => {
+                    Err(Unreadable(reason)) => {
                         let key = key.into_owned();
                         unreadable.push(UnreadableKey { key, reason });
                     }
@@ -101,18 +118,9 @@ impl Lister<'_> {
     pub(crate) async fn listing(&self) -> Result<Listing> {
         let (prefixed, mut unreadable) = self.prefixed_services().await?;
         let mut services: BTreeSet<_> = prefixed.into_iter().map(|info| info.name).collect();
-        let mut search = Search::default();
-        let is_complete = self.search(&mut search).await.unwrap_or_else(|error| {
-            debug!(%error, "cannot search the store for services");
-            false
-        });
-
-        for service in search.services {
-            if !self.has_only_copies(&service).await? {
-                services.insert(service);
-            }
-        }
-        unreadable.extend(search.unreadable);
+        let searched = self.search().await?;
+        services.extend(searched.services);
+        unreadable.extend(searched.unreadable);
 
         for service in &services {
             unreadable.extend(self.unreadable(service).await?);
@@ -123,8 +131,79 @@ impl Lister<'_> {
         Ok(Listing {
             services: services.into_iter().collect(),
             unreadable,
-            is_complete,
+            is_complete: searched.is_complete,
         })
+    }
+
+    /// The services outside the shared prefixes.
+    pub(crate) async fn search(&self) -> Result<Listing> {
+        let prefixes = Prefixes::read(self.kv, self.namespace).await?;
+        let search = Search::run(self.kv, &prefixes).await;
+
+        let mut services = Vec::new();
+        for service in search.services {
+            if !self.has_only_copies(&service).await? {
+                services.push(service);
+            }
+        }
+        Ok(Listing {
+            services,
+            unreadable: search.unreadable,
+            is_complete: search.is_complete,
+        })
+    }
+
+    pub(crate) async fn stored_instance(
+        &self,
+        service: &ServiceName,
+        id: &str,
+    ) -> Result<Option<StoredInstance>> {
+        let mut table = self.table(service).await?;
+        let instances = table.instances();
+        let Some(instance) = instances.iter().find(|instance| instance.id == id) else {
+            return Ok(None);
+        };
+
+        let native_key = Layout::Native.key(self.namespace, instance, 0);
+        let native = self.read(request::get(native_key)).await?;
+        let own_lease = native
+            .first()
+            .map(|kv| kv.lease)
+            .filter(|lease| *lease != 0);
+
+        let mut ranges = table.ranges();
+        ranges.retain(|(area, _)| !matches!(area, Area::Native | Area::Overrides | Area::Settings));
+        ranges.push((
+            Area::Root,
+            request::get_prefix(layout::go_zero_prefix(service)),
+        ));
+
+        let mut other_keys = Vec::new();
+        for (area, range) in ranges {
+            let prefix_bytes = range.key.len();
+            let response = read_area(self.kv, area, range).await?.unwrap_or_default();
+            for kv in response.kvs.iter().map(|kv| kv.view()) {
+                let key = String::from_utf8_lossy(&kv.key).into_owned();
+                let rest = key.get(prefix_bytes..).unwrap_or_default();
+                let entry = layout::decode(area, service, rest, &kv).ok().flatten();
+
+                let is_written_by_catena = own_lease == Some(kv.lease);
+                if is_written_by_catena
+                    || entry.is_some_and(|entry| entry.instance.shares_address(instance))
+                {
+                    other_keys.push(OtherKey {
+                        key,
+                        is_written_by_catena,
+                        carries_weight: is_written_by_catena && area == Area::Kratos,
+                    });
+                }
+            }
+        }
+
+        Ok(Some(StoredInstance {
+            instance: instance.clone(),
+            other_keys,
+        }))
     }
 
     /// The keys of a service that discovery ignores.
@@ -139,9 +218,11 @@ impl Lister<'_> {
     /// Reads all keys of a service.
     async fn table(&self, service: &ServiceName) -> Result<ServiceTable> {
         let mut table = ServiceTable::new(self.namespace, service.clone(), Default::default());
+        table.set_prefixes(&Prefixes::read(self.kv, self.namespace).await?);
+
         let mut reading = Vec::new();
-        for area in Area::ALL {
-            let response = read_area(self.kv, area, table.range(area)).await?;
+        for (area, range) in table.ranges() {
+            let response = read_area(self.kv, area, range).await?;
             let kvs = response.unwrap_or_default().kvs;
             reading.push((area, kvs.iter().map(|kv| kv.view()).collect()));
         }
@@ -162,85 +243,8 @@ impl Lister<'_> {
         Ok(endpoints.all(|endpoint| addresses.contains(&endpoint.address())))
     }
 
-    /// Searches for the services of go-zero and grpc naming. Returns whether it has read all keys.
-    async fn search(&self, search: &mut Search) -> Result<bool> {
-        let mut pages = 0..PAGES_MAX;
-        // Names usually start with a letter, and most other keys with `/`, which comes before `0`.
-        // As the end of a range, a zero byte is the end of the store.
-        for (start, end) in [("0", "\0"), ("\0", "0")] {
-            let mut start = Bytes::from(start);
-            loop {
-                if pages.next().is_none() {
-                    return Ok(false);
-                }
-
-                let page = RangeRequest {
-                    range_end: Bytes::from(end),
-                    keys_only: true,
-                    limit: PAGE_KEYS,
-                    ..request::get(start)
-                };
-                let page = self.read(page).await?;
-                let Some(last) = page.last() else { break };
-
-                start = [&last.key[..], b"\0"].concat().into();
-                for kv in page {
-                    if search.candidates == CANDIDATES_MAX {
-                        return Ok(false);
-                    }
-                    self.examine(kv.key, search).await?;
-                }
-            }
-        }
-        Ok(true)
-    }
-
-    /// Adds the service of a key, if the key holds an instance of go-zero or grpc naming.
-    async fn examine(&self, key: Bytes, search: &mut Search) -> Result<()> {
-        let text = String::from_utf8_lossy(&key).into_owned();
-        let Some((name, id)) = layout::split_root_key(&text) else {
-            return Ok(());
-        };
-
-        let tries = search.tries.entry(name.to_owned()).or_default();
-        if *tries == CANDIDATES_PER_PREFIX_MAX {
-            return Ok(());
-        }
-
-        *tries += 1;
-        search.candidates += 1;
-
-        let found = self.read(request::get(key)).await?;
-        if !found
-            .iter()
-            .any(|kv| layout::is_root_instance(id, &kv.value))
-        {
-            return Ok(());
-        }
-
-        *tries = CANDIDATES_PER_PREFIX_MAX;
-        match ServiceName::lenient(name) {
-            Ok(name) => search.services.push(name),
-            Err(error) => search.unreadable.push(UnreadableKey {
-                reason: error.to_string(),
-                key: text,
-            }),
-        }
-        Ok(())
-    }
-
     async fn read(&self, range: RangeRequest) -> Result<Vec<KeyValueView>> {
         let response = self.kv.range(range).await?;
         Ok(response.kvs.iter().map(|kv| kv.view()).collect())
     }
-}
-
-/// The state of the search for the services of go-zero and grpc naming.
-#[derive(Default)]
-struct Search {
-    services: Vec<ServiceName>,
-    unreadable: Vec<UnreadableKey>,
-    /// The number of values that were read, by prefix and in all.
-    tries: BTreeMap<String, usize>,
-    candidates: usize,
 }

@@ -8,15 +8,20 @@
 //! - `service_table` holds the keys and applies reads and events to them. It does no I/O.
 //! - `read_area` reads the keys of one area, and skips an area that the user need not be able to read.
 //! - `listing` lists the services in the store, and the keys that cannot be read.
+//! - `search` finds the services outside the shared prefixes; `recent_search` keeps its last result.
+//! - `grace` keeps instances whose leases expire after an outage of the store.
 //! - `merge` combines the entries of all layouts into one list of instances.
 //! - `disk_cache` stores the last known instances in a file, which is used only if the store is
 //!   unreachable at start.
 
 mod disk_cache;
 mod followed_services;
+mod grace;
 mod listing;
 mod merge;
 mod read_area;
+mod recent_search;
+mod search;
 mod service_table;
 mod service_watch;
 mod watcher;
@@ -29,10 +34,11 @@ pub(crate) use self::{
     disk_cache::DiskCache,
     followed_services::FollowedServices,
     listing::Lister,
+    recent_search::RecentSearch,
     service_watch::{ServiceWatch, View},
 };
 pub use self::{
-    listing::{Listing, UnreadableKey},
+    listing::{Listing, OtherKey, StoredInstance, UnreadableKey},
     watcher::Watcher,
 };
 use crate::{Instance, Result, ServiceName, layout::ServiceSettings};

@@ -1,11 +1,17 @@
 //! [`ServiceTable`]: the keys of one service. It does no I/O.
 //!
-//! Two operations change the table. An event of a watch is always applied as it is. A complete read
-//! of the store replaces the whole table, with one exception: if the store was restored or wiped
-//! ([`History::Lost`]), instances that are now missing are retained for a while, because they are
-//! most likely alive and about to register again.
+//! Two operations change the table: an event of a watch, and a complete read of the store, which
+//! replaces all rows. In two cases, an instance that the store no longer has is retained for a while,
+//! because it is most likely alive and about to register again:
+//!
+//! - the store was restored or wiped ([`History::Lost`]);
+//! - its lease has expired after an outage. Such a row is called spared; see [`grace`](super::grace).
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use catena_client::{
@@ -14,26 +20,32 @@ use catena_client::{
 };
 use tokio::time::Instant;
 
-use super::merge::{Candidate, merge};
+use super::{
+    grace::GRACE_PERIOD,
+    merge::{Candidate, merge},
+};
 use crate::{
-    Instance, ServiceName, ServiceSettings,
-    layout::{self, Area, Entry, StoredOverride, Unreadable},
+    Endpoint, Instance, ServiceName, ServiceSettings,
+    layout::{self, Area, Entry, Prefixes, StoredOverride, Unreadable},
 };
 
 /// The keys of a service by area, and the state published from them.
 #[derive(Debug)]
 pub(super) struct ServiceTable {
+    namespace: String,
     service: ServiceName,
     prefixes: BTreeMap<Area, String>,
     retention: Duration,
     rows: BTreeMap<RowKey, Row>,
+    /// The leases that are not known to be renewed since an outage. Their rows are spared.
+    pub(super) overdue_leases: BTreeSet<i64>,
     /// The instances as last published. Unchanged ones keep their `Arc`.
     published: Arc<[Arc<Instance>]>,
     settings: Arc<ServiceSettings>,
 }
 
 /// An area, and the part of the key after the area's prefix.
-type RowKey = (Area, Bytes);
+pub(super) type RowKey = (Area, Bytes);
 
 #[derive(Debug)]
 struct Row {
@@ -41,6 +53,8 @@ struct Row {
     revision: i64,
     /// Set if the store no longer has the key: the time at which the row is removed.
     retained_until: Option<Instant>,
+    lease: i64,
+    is_spared: bool,
 }
 
 #[derive(Debug)]
@@ -48,7 +62,7 @@ enum RowContent {
     Entry(Box<Entry>),
     Override(Box<StoredOverride>),
     Settings(Box<ServiceSettings>),
-    /// A copy of an entry in the native layout, or an entry of a service with a longer name.
+    /// A copy of an entry in the native layout, an entry of a service with a longer name, or other data.
     Ignored,
     Unreadable(Unreadable),
 }
@@ -64,9 +78,10 @@ pub(super) enum History {
 
 impl ServiceTable {
     pub(super) fn new(namespace: &str, service: ServiceName, retention: Duration) -> Self {
-        let prefix = |area: Area| (area, area.prefix(namespace, &service));
         Self {
-            prefixes: Area::ALL.into_iter().map(prefix).collect(),
+            namespace: namespace.to_owned(),
+            prefixes: Area::of_service(namespace, &service, &Prefixes::default()),
+            overdue_leases: BTreeSet::new(),
             service,
             retention,
             rows: BTreeMap::new(),
@@ -75,20 +90,23 @@ impl ServiceTable {
         }
     }
 
+    /// Changes the areas. The next operation must be [`load`](Self::load).
+    pub(super) fn set_prefixes(&mut self, added: &Prefixes) {
+        self.prefixes = Area::of_service(&self.namespace, &self.service, added);
+    }
+
     /// The prefix of the area's keys. [`Area::Settings`] has one key, which is returned whole.
-    pub(super) fn prefix(&self, area: Area) -> &str {
+    fn prefix(&self, area: Area) -> &str {
         self.prefixes.get(&area).map_or("", String::as_str)
     }
 
-    /// The request for the area's keys.
-    pub(super) fn range(&self, area: Area) -> RangeRequest {
-        let prefix = self.prefix(area).to_owned();
-        match area {
-            Area::Settings => request::get(prefix),
-            Area::Native | Area::Kratos | Area::Root | Area::Plain | Area::Overrides => {
-                request::get_prefix(prefix)
-            }
-        }
+    /// The request for the keys of each area.
+    pub(super) fn ranges(&self) -> Vec<(Area, RangeRequest)> {
+        let range = |(area, prefix): (&Area, &String)| match area {
+            Area::Settings => (*area, request::get(prefix.clone())),
+            _ => (*area, request::get_prefix(prefix.clone())),
+        };
+        self.prefixes.iter().map(range).collect()
     }
 
     /// Replaces the table by a complete read of the store.
@@ -106,6 +124,9 @@ impl ServiceTable {
         }
 
         for (key, mut row) in before {
+            if history == History::Same && self.overdue_leases.contains(&row.lease) {
+                row.spare(now);
+            }
             let retained_until = match history {
                 History::Lost => row.retained_until.or(Some(now + self.retention)),
                 History::Same => row.retained_until,
@@ -131,8 +152,71 @@ impl ServiceTable {
             EventType::Put => self.put(area, kv),
             EventType::Delete => {
                 if let Some(row_key) = self.row_key(area, &kv.key) {
-                    self.rows.remove(&row_key);
+                    self.delete(&row_key);
                 }
+            }
+        }
+    }
+
+    fn delete(&mut self, key: &RowKey) {
+        let is_spared = self.rows.get_mut(key).is_some_and(|row| {
+            self.overdue_leases.contains(&row.lease) && row.spare(Instant::now())
+        });
+        if !is_spared {
+            self.rows.remove(key);
+        }
+    }
+
+    /// The leases of the instances that Catena has not registered.
+    pub(super) fn foreign_leases(&self) -> BTreeSet<i64> {
+        let mut foreign = BTreeSet::new();
+        let mut own = BTreeSet::from([0]);
+        for ((area, _), row) in &self.rows {
+            if *area == Area::Native {
+                own.insert(row.lease);
+            } else if row.instance().is_some() && row.retained_until.is_none() {
+                foreign.insert(row.lease);
+            }
+        }
+        &foreign - &own
+    }
+
+    /// The spared rows, each with the address of its instance.
+    pub(super) fn spared_rows(&self) -> Vec<(RowKey, String)> {
+        let spared = self.rows.iter().filter(|(_, row)| row.is_spared);
+        spared
+            .filter_map(|(key, row)| {
+                Some((key.clone(), row.instance()?.endpoints.first()?.address()))
+            })
+            .collect()
+    }
+
+    /// Removes a row, unless its instance has registered again.
+    pub(super) fn drop_spared_row(&mut self, key: &RowKey) {
+        if self.rows.get(key).is_some_and(|row| row.is_spared) {
+            self.rows.remove(key);
+        }
+    }
+
+    /// Removes the spared rows whose instances have registered again under another key. They would
+    /// otherwise return when that key is deleted.
+    pub(super) fn drop_replaced_rows(&mut self) {
+        let spared = self.spared_rows();
+        if spared.is_empty() {
+            return;
+        }
+
+        let stored = self
+            .rows
+            .values()
+            .filter(|row| row.retained_until.is_none());
+        let addresses: BTreeSet<String> = stored
+            .filter_map(Row::instance)
+            .flat_map(|instance| instance.endpoints.iter().map(Endpoint::address))
+            .collect();
+        for (key, address) in spared {
+            if addresses.contains(&address) {
+                self.rows.remove(&key);
             }
         }
     }
@@ -265,14 +349,17 @@ impl ServiceTable {
             return;
         };
         let row = Row {
-            content: self.read(&row_key, &kv.value, kv.mod_revision),
+            content: self.read(&row_key, &kv),
+            lease: kv.lease,
+            is_spared: false,
             revision: kv.mod_revision,
             retained_until: None,
         };
         self.rows.insert(row_key, row);
     }
 
-    fn read(&self, (area, rest): &RowKey, value: &Bytes, revision: i64) -> RowContent {
+    fn read(&self, (area, rest): &RowKey, kv: &KeyValueView) -> RowContent {
+        let value = &kv.value;
         let rest = std::str::from_utf8(rest).unwrap_or_default();
         let content = match area {
             Area::Overrides => serde_json::from_slice(value)
@@ -281,15 +368,11 @@ impl ServiceTable {
             Area::Settings => serde_json::from_slice(value)
                 .map(RowContent::Settings)
                 .map_err(Unreadable::from),
-            Area::Kratos | Area::Root
-                if layout::is_copy(value)
-                    || layout::is_of_nested_service(*area, &self.service, rest, value) =>
-            {
-                Ok(RowContent::Ignored)
-            }
-            Area::Native | Area::Kratos | Area::Root | Area::Plain => {
-                let entry = layout::decode(*area, &self.service, rest, value, revision);
-                entry.map(|entry| RowContent::Entry(Box::new(entry)))
+            Area::Native | Area::Kratos | Area::Root | Area::Plain | Area::Added(_) => {
+                layout::decode(*area, &self.service, rest, kv).map(|entry| match entry {
+                    Some(entry) => RowContent::Entry(Box::new(entry)),
+                    None => RowContent::Ignored,
+                })
             }
         };
         content.unwrap_or_else(RowContent::Unreadable)
@@ -302,6 +385,22 @@ impl ServiceTable {
 }
 
 impl Row {
+    fn instance(&self) -> Option<&Instance> {
+        match &self.content {
+            RowContent::Entry(entry) => Some(&entry.instance),
+            _ => None,
+        }
+    }
+
+    /// Retains the row if it has an instance, and returns whether it has.
+    fn spare(&mut self, now: Instant) -> bool {
+        self.is_spared = self.instance().is_some();
+        if self.is_spared {
+            self.retained_until.get_or_insert(now + GRACE_PERIOD);
+        }
+        self.is_spared
+    }
+
     fn is_readable(&self) -> bool {
         !matches!(self.content, RowContent::Unreadable(_))
     }
@@ -359,6 +458,35 @@ mod tests {
         );
         assert_eq!(ids(&mut table), ["1"]);
         table.apply(Area::Plain, &delete("/services/user/1"));
+        assert!(ids(&mut table).is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn instance_with_an_overdue_lease_is_spared_until_it_is_replaced_or_the_grace_ends() {
+        let mut table = table();
+        let leased = |id, address, lease| KeyValueView {
+            lease,
+            ..plain(id, address, 2)
+        };
+        let all = vec![
+            leased("a", "h:1", 1),
+            leased("b", "h:2", 2),
+            leased("c", "h:3", 3),
+        ];
+        load(&mut table, all, History::Same, Instant::now());
+
+        table.overdue_leases = BTreeSet::from([1, 2]);
+        for id in ["a", "b", "c"] {
+            table.apply(Area::Plain, &delete(&format!("/services/user/{id}")));
+        }
+        assert_eq!(ids(&mut table), ["a", "b"]);
+
+        table.apply(Area::Plain, &put(&leased("again", "h:1", 4)));
+        table.drop_replaced_rows();
+        table.apply(Area::Plain, &delete("/services/user/again"));
+        assert_eq!(ids(&mut table), ["b"]);
+
+        assert!(table.expire(Instant::now() + GRACE_PERIOD));
         assert!(ids(&mut table).is_empty());
     }
 

@@ -28,12 +28,16 @@
 //! deleted is retained, marked as stale, for
 //! [`RegistryOptions::keep_last`](crate::RegistryOptions).
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use catena_client::{
     Backoff, Error, Kv, WatchResponse,
     follow::{WatchItem, watch_items},
-    pb::{KeyValueView, RangeRequest, RangeResponse, WatchCreateRequest},
+    pb::{KeyValueView, RangeRequest, WatchCreateRequest},
     request,
 };
 use catena_util::task::try_join_all;
@@ -41,6 +45,7 @@ use futures_util::{
     StreamExt,
     stream::{BoxStream, SelectAll},
 };
+use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::{
     sync::watch,
@@ -51,12 +56,13 @@ use tracing::{debug, info, warn};
 
 use super::{
     DiskCache, Snapshot,
+    grace::Grace,
     read_area::read_area,
     service_table::{History, ServiceTable},
 };
 use crate::{
     ServiceName,
-    layout::Area,
+    layout::{Area, Prefixes},
     store::{STORE_BACKOFF, StoreStatus, recovered},
 };
 
@@ -98,7 +104,12 @@ pub(crate) struct View {
 pub(crate) struct ServiceWatch {
     kv: Arc<dyn Kv>,
     service: ServiceName,
+    namespace: String,
     table: ServiceTable,
+    /// The revision of the [`Prefixes`] that the table has.
+    prefixes_revision: i64,
+    /// Only this task uses it. The mutex makes the task `Sync`, which the checks are not.
+    grace: Mutex<Grace>,
     views: Arc<watch::Sender<View>>,
     store_status: watch::Receiver<StoreStatus>,
     /// The number of store recoveries that the task has handled.
@@ -107,8 +118,8 @@ pub(crate) struct ServiceWatch {
     cluster_id: u64,
     /// For each area, the revision up to which all events have been seen.
     seen_revisions: BTreeMap<Area, i64>,
-    /// Whether the user may not read [`Area::Root`], which is then not watched.
-    is_root_denied: bool,
+    /// The areas that the user may not read. They are not watched.
+    denied: BTreeSet<Area>,
     synced: bool,
     backoff: Backoff,
     rng: SmallRng,
@@ -142,7 +153,10 @@ impl ServiceWatch {
             first_read_done: false,
         });
         let task = Self {
+            grace: Mutex::new(Grace::new(kv.clone())),
             kv,
+            namespace: namespace.to_owned(),
+            prefixes_revision: 0,
             table: ServiceTable::new(namespace, service.clone(), retention),
             service,
             views: Arc::new(views),
@@ -151,7 +165,7 @@ impl ServiceWatch {
             disk_cache,
             cluster_id: 0,
             seen_revisions: BTreeMap::new(),
-            is_root_denied: false,
+            denied: BTreeSet::new(),
             synced: false,
             backoff: STORE_BACKOFF,
             rng: SmallRng::from_os_rng(),
@@ -182,8 +196,7 @@ impl ServiceWatch {
         };
 
         loop {
-            let ranges = self.ranges(|range, _| range);
-            match self.read_areas(ranges, within).await {
+            match self.read_current(within).await {
                 Ok(snapshot) => {
                     let lost = self.cluster_id != 0 && self.was_replaced(&snapshot);
                     let history = if lost { History::Lost } else { history };
@@ -194,17 +207,20 @@ impl ServiceWatch {
                         );
                     }
 
-                    if snapshot.is_root_denied && !self.is_root_denied {
+                    if !snapshot.denied.is_subset(&self.denied) {
                         info!(
                             service = %self.service,
-                            "no permission to read instances of go-zero and grpc naming, using the other layouts"
+                            "no permission to read instances of go-zero and grpc naming, using \
+                             the other layouts"
                         );
                     }
 
-                    self.is_root_denied = snapshot.is_root_denied;
+                    self.denied = snapshot.denied;
                     self.cluster_id = snapshot.cluster_id;
+                    let areas = snapshot.areas.iter();
+                    self.seen_revisions =
+                        areas.map(|(area, _)| (*area, snapshot.revision)).collect();
                     self.table.load(snapshot.areas, history, Instant::now());
-                    self.seen_revisions = Area::ALL.map(|area| (area, snapshot.revision)).into();
                     self.synced = true;
                     self.backoff.reset();
                     return self.publish();
@@ -221,6 +237,16 @@ impl ServiceWatch {
                 }
             }
         }
+    }
+
+    /// Reads the prefixes, and then all areas.
+    async fn read_current(&mut self, within: Duration) -> Result<AreaSnapshot, Error> {
+        let prefixes = timeout(within, Prefixes::read(&*self.kv, &self.namespace)).await;
+        let prefixes = prefixes.unwrap_or(Err(Error::Deadline))?;
+        self.table.set_prefixes(&prefixes);
+        self.prefixes_revision = prefixes.revision;
+
+        self.read_areas(self.table.ranges(), within).await
     }
 
     /// Whether the store was replaced, or restored with a higher revision, since the previous read.
@@ -288,53 +314,58 @@ impl ServiceWatch {
             let publish_at = batch.map_or_else(far_future, |batch| batch.due_at());
             let expiry = self.table.next_expiry().unwrap_or_else(far_future);
             tokio::select! {
-                next = watches.next() => match next {
-                    Some((area, WatchItem::Response(response))) => {
-                        self.backoff.reset();
-                        if self.apply(area, &response) {
-                            let now = Instant::now();
-                            batch = Some(batch.unwrap_or(EventBatch::new(now)).extend(now));
+                            next = watches.next() => match next {
+                                Some((area, WatchItem::Response(response))) => {
+                                    self.backoff.reset();
+                                    if self.apply(area, &response) {
+                                        let now = Instant::now();
+                                        batch = Some(batch.unwrap_or(EventBatch::new(now)).extend(now));
+                                    }
+                                }
+                                Some((_, WatchItem::Resumed)) => compare_at = Instant::now(),
+                                Some((_, WatchItem::Ended(error))) => return match error {
+                                    error if error.is_compacted() => WatchEnd::Reread(History::Same),
+                                    Error::OtherCluster { .. } => WatchEnd::Reread(History::Lost),
+                                    error => WatchEnd::Reopen(error),
+                                },
+                                None => return WatchEnd::Reopen(Error::Closed),
+                            },
+                            finding = self.grace.get_mut().next() => {
+                                if self.grace.get_mut().apply(&mut self.table, finding) {
+                                    batch.get_or_insert(EventBatch::new(Instant::now()));
+                                }
+                            }
+            () = sleep_until(publish_at) => {
+                                batch = None;
+                                self.publish();
+                            }
+                            changed = self.store_status.changed() => {
+                                if changed.is_err() {
+                                    // The registry is closing and will cancel this task.
+                                    return std::future::pending().await;
+                                }
+                                let store_status = *self.store_status.borrow_and_update();
+                                self.publish();
+                                if store_status.recoveries != self.recoveries || self.has_other_prefixes() {
+                                    self.recoveries = store_status.recoveries;
+                                    compare_at = Instant::now();
+                                }
+                            }
+                            () = sleep_until(compare_at) => compare_at = match self.compare().await {
+                                Comparison::Same => {
+                                    // The store may have recovered while the watches were opened.
+                                    self.publish();
+                                    self.next_comparison()
+                                }
+                                Comparison::Reread(history) => return WatchEnd::Reread(history),
+                                Comparison::Unknown => Instant::now() + self.backoff.pause(&mut self.rng),
+                            },
+                            () = sleep_until(expiry) => {
+                                if self.table.expire(Instant::now()) {
+                                    self.publish();
+                                }
+                            }
                         }
-                    }
-                    Some((_, WatchItem::Resumed)) => compare_at = Instant::now(),
-                    Some((_, WatchItem::Ended(error))) => return match error {
-                        error if error.is_compacted() => WatchEnd::Reread(History::Same),
-                        Error::OtherCluster { .. } => WatchEnd::Reread(History::Lost),
-                        error => WatchEnd::Reopen(error),
-                    },
-                    None => return WatchEnd::Reopen(Error::Closed),
-                },
-                () = sleep_until(publish_at) => {
-                    batch = None;
-                    self.publish();
-                }
-                changed = self.store_status.changed() => {
-                    if changed.is_err() {
-                        // The registry is closing and will cancel this task.
-                        return std::future::pending().await;
-                    }
-                    let store_status = *self.store_status.borrow_and_update();
-                    self.publish();
-                    if store_status.recoveries != self.recoveries {
-                        self.recoveries = store_status.recoveries;
-                        compare_at = Instant::now();
-                    }
-                }
-                () = sleep_until(compare_at) => compare_at = match self.compare().await {
-                    Comparison::Same => {
-                        // The store may have recovered while the watches were opened.
-                        self.publish();
-                        self.next_comparison()
-                    }
-                    Comparison::Reread(history) => return WatchEnd::Reread(history),
-                    Comparison::Unknown => Instant::now() + self.backoff.pause(&mut self.rng),
-                },
-                () = sleep_until(expiry) => {
-                    if self.table.expire(Instant::now()) {
-                        self.publish();
-                    }
-                }
-            }
         }
     }
 
@@ -352,12 +383,11 @@ impl ServiceWatch {
 
     /// Checks whether the store's history is still the one that this task has followed.
     async fn compare(&self) -> Comparison {
-        let seen_revisions = self.seen_revisions.clone();
-        let ranges = self.ranges(|range, area| RangeRequest {
-            keys_only: true,
-            revision: seen_revisions.get(&area).copied().unwrap_or_default(),
-            ..range
-        });
+        let mut ranges = self.table.ranges();
+        for (area, range) in &mut ranges {
+            range.keys_only = true;
+            range.revision = self.seen_revisions.get(area).copied().unwrap_or_default();
+        }
 
         let past = match self.read_areas(ranges, REQUEST_TIMEOUT).await {
             Ok(past) => past,
@@ -370,40 +400,49 @@ impl ServiceWatch {
             }
         };
 
-        if past.is_root_denied != self.is_root_denied {
+        if past.denied != self.denied {
             return Comparison::Reread(History::Same);
         }
 
         let matches = |(area, kvs): &(Area, Vec<KeyValueView>)| self.table.matches(*area, kvs);
         if past.cluster_id == self.cluster_id && past.areas.iter().all(matches) {
-            return Comparison::Same;
+            return self.compare_prefixes().await;
         }
 
         info!(service = %self.service, "the store's history has changed");
         Comparison::Reread(History::Lost)
     }
 
+    /// Whether the monitor of the store has seen other prefixes than this task. Either can be behind.
+    fn has_other_prefixes(&self) -> bool {
+        self.store_status.borrow().prefixes_revision != self.prefixes_revision
+    }
+
+    async fn compare_prefixes(&self) -> Comparison {
+        if !self.has_other_prefixes() {
+            return Comparison::Same;
+        }
+        match timeout(REQUEST_TIMEOUT, Prefixes::read(&*self.kv, &self.namespace)).await {
+            Ok(Ok(stored)) if stored.revision == self.prefixes_revision => Comparison::Same,
+            Ok(Ok(_changed)) => Comparison::Reread(History::Same),
+            Ok(Err(_)) | Err(_) => Comparison::Unknown,
+        }
+    }
+
     /// Opens watches that continue after the last seen revisions.
     async fn open_watches(&self) -> Result<Watches, Error> {
         let mut watches = Watches::new();
-        for area in Area::ALL {
-            if area == Area::Root && self.is_root_denied {
+        for (area, range) in self.table.ranges() {
+            if self.denied.contains(&area) {
                 continue;
             }
-
-            let prefix = self.table.prefix(area).to_owned();
-            let range = match area {
-                Area::Settings => request::watch(prefix),
-                Area::Native | Area::Kratos | Area::Root | Area::Plain | Area::Overrides => {
-                    request::watch_prefix(prefix)
-                }
-            };
 
             let seen_revision = self.seen_revisions.get(&area).copied().unwrap_or_default();
             let watch = self.kv.watch(WatchCreateRequest {
                 start_revision: seen_revision + 1,
                 progress_notify: true,
-                ..range
+                range_end: range.range_end,
+                ..request::watch(range.key)
             });
             let watcher = timeout(REQUEST_TIMEOUT, watch)
                 .await
@@ -414,11 +453,6 @@ impl ServiceWatch {
         Ok(watches)
     }
 
-    /// One range request for each area, adjusted by `shape`.
-    fn ranges(&self, shape: impl Fn(RangeRequest, Area) -> RangeRequest) -> AreaRanges {
-        Area::ALL.map(|area| (area, shape(self.table.range(area), area)))
-    }
-
     /// Reads one range in each area. Ranges without a revision are all read at the revision of the
     /// first response.
     ///
@@ -426,14 +460,15 @@ impl ServiceWatch {
     /// read-only transaction.
     async fn read_areas(
         &self,
-        ranges: AreaRanges,
+        mut ranges: Vec<(Area, RangeRequest)>,
         within: Duration,
     ) -> Result<AreaSnapshot, Error> {
-        let [(_, first), others @ ..] = ranges;
+        let areas = Vec::from_iter(ranges.iter().map(|(area, _)| *area));
+        let (_, first) = ranges.remove(0);
         let read = async {
             let first = self.kv.range(first).await?;
             let revision = first.header.unwrap_or_default().revision;
-            let others = others.map(|(area, mut range)| {
+            let others = ranges.into_iter().map(|(area, mut range)| {
                 if range.revision == 0 {
                     range.revision = revision;
                 }
@@ -446,26 +481,38 @@ impl ServiceWatch {
         let (first, others) = read.unwrap_or(Err(Error::Deadline))?;
         let header = first.header.unwrap_or_default();
 
-        let is_root_denied = others.iter().any(Option::is_none);
-        let others = others.into_iter().map(Option::unwrap_or_default);
-        let kvs = |range: RangeResponse| range.kvs.iter().map(|kv| kv.view()).collect();
-        let kvs_by_area = [first].into_iter().chain(others).map(kvs);
-        Ok(AreaSnapshot {
+        let mut snapshot = AreaSnapshot {
             revision: header.revision,
             cluster_id: header.cluster_id,
-            is_root_denied,
-            areas: Area::ALL.into_iter().zip(kvs_by_area).collect(),
-        })
+            denied: BTreeSet::new(),
+            areas: Vec::new(),
+        };
+        for (area, response) in areas
+            .into_iter()
+            .zip([Some(first)].into_iter().chain(others))
+        {
+            if response.is_none() {
+                snapshot.denied.insert(area);
+            }
+            let kvs = response.unwrap_or_default().kvs;
+            snapshot
+                .areas
+                .push((area, kvs.iter().map(|kv| kv.view()).collect()));
+        }
+        Ok(snapshot)
     }
 
     /// Publishes the table's current state.
     fn publish(&mut self) {
+        let is_readable = self.store_status.borrow().readable;
+        self.grace.get_mut().update(&mut self.table, is_readable);
+
         let snapshot = Snapshot {
             revision: self.seen_revision(),
             instances: self.table.instances(),
             settings: self.table.settings(),
             synced: true,
-            stale: !self.store_status.borrow().readable || self.table.has_retained(),
+            stale: !is_readable || self.table.has_retained(),
             skipped: self.table.skipped(),
         };
         self.set_view(snapshot);
@@ -523,14 +570,11 @@ impl ServiceWatch {
     }
 }
 
-/// One range request for each area.
-type AreaRanges = [(Area, RangeRequest); Area::ALL.len()];
-
 /// The result of reading all areas.
 struct AreaSnapshot {
     revision: i64,
     cluster_id: u64,
-    is_root_denied: bool,
+    denied: BTreeSet<Area>,
     areas: Vec<(Area, Vec<KeyValueView>)>,
 }
 

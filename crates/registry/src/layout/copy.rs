@@ -22,7 +22,7 @@
 use serde::Deserialize;
 
 use super::{Layout, go_json};
-use crate::Instance;
+use crate::{Instance, ServiceName};
 
 /// The field of a copy that holds the prefix of the originals. It does not hold the whole key,
 /// which contains the id: if an instance returns at its address with another id, its copy for grpc
@@ -49,7 +49,7 @@ impl EntryKind {
         lease: i64,
     ) -> String {
         match (self, layout) {
-            (Self::Copy, Layout::GoZero) => format!("{}.rpc/{lease}", instance.service),
+            (Self::Copy, Layout::GoZero) => format!("{}{lease}", go_zero_prefix(&instance.service)),
             _ => layout.key(namespace, instance, lease),
         }
     }
@@ -67,6 +67,11 @@ impl EntryKind {
             _ => value,
         }
     }
+}
+
+/// The prefix of a service's copies for go-zero.
+pub(crate) fn go_zero_prefix(service: &ServiceName) -> String {
+    format!("{service}.rpc/")
 }
 
 /// Whether a value is a copy.

@@ -95,7 +95,7 @@ pub(super) fn decode(service: &ServiceName, text: &str) -> Result<Instance, Unre
 }
 
 /// Parses an endpoint. Older releases of kratos mark TLS by `?isSecure=true` instead of the scheme.
-fn endpoint(text: &str) -> Option<Endpoint> {
+pub(super) fn endpoint(text: &str) -> Option<Endpoint> {
     let (url, query) = text.split_once('?').unwrap_or((text, ""));
     let mut endpoint: Endpoint = url.trim_end_matches('/').parse().ok()?;
     if query.split('&').any(|pair| pair == "isSecure=true") {

@@ -7,6 +7,7 @@
 //! | `grpc_naming` | `{service}/{address}` | grpc naming's JSON |
 //! | `host_port`: go-zero | `{service}/{lease id}` | `host:port` |
 //! | `host_port`: plain | `/services/{service}/{id}` | `host:port` |
+//! | `foreign`, only read | `{service}/{id}`, also below added `prefixes` | an address, in many formats |
 //! | `settings`: override | `/registry-override/v1/{ns}/{service}/{id}` | what operators set for an instance |
 //! | `settings`: service | `/registry-service/v1/{ns}/{service}` | what operators set for a service |
 //! | `settings`: client slot | `/registry-client/v1/{ns}/{service}/{slot}` | the consumer's instance id |
@@ -30,19 +31,25 @@
 //! prefix of its own.
 
 mod copy;
+pub(crate) mod foreign;
 mod go_json;
 mod grpc_naming;
 mod host_port;
 mod kratos;
 mod native;
+mod prefixes;
 mod settings;
 
-use bytes::Bytes;
+use std::collections::BTreeMap;
 
-pub(crate) use copy::{EntryKind, is_copy};
+use catena_client::pb::KeyValueView;
+
+pub(crate) use copy::{EntryKind, go_zero_prefix, is_copy};
+use foreign::{Key, Place};
+pub(crate) use prefixes::{PREFIX, Prefixes};
 pub use settings::{Override, ServiceSettings, StoredOverride};
 
-use crate::{Endpoint, Instance, Scheme, ServiceName};
+use crate::{Instance, ServiceName};
 
 /// The largest value, in bytes. Larger values are ignored. The limit is several times the size of
 /// the largest valid instance.
@@ -144,8 +151,7 @@ pub(crate) enum Area {
     Native,
     /// Instances in the layout of kratos.
     Kratos,
-    /// Instances in the layouts of go-zero and grpc naming. Their keys begin with the service's
-    /// name.
+    /// Instances whose keys begin with the service's name, as those of go-zero and grpc naming do.
     Root,
     /// Instances in the plain layout.
     Plain,
@@ -153,28 +159,36 @@ pub(crate) enum Area {
     Overrides,
     /// The service's settings, a single key.
     Settings,
+    /// Instances below one of the [`Prefixes`], by its index.
+    Added(usize),
 }
 
 impl Area {
-    pub(crate) const ALL: [Self; 6] = [
-        Self::Native,
-        Self::Kratos,
-        Self::Root,
-        Self::Plain,
-        Self::Overrides,
-        Self::Settings,
-    ];
+    /// The areas that have a [`services_prefix`](Self::services_prefix).
+    pub(crate) const LISTED: [Self; 4] = [Self::Native, Self::Kratos, Self::Plain, Self::Settings];
 
-    /// The prefix of the area's keys in a service. For [`Area::Settings`] it is the whole key.
-    pub(crate) fn prefix(self, namespace: &str, service: &ServiceName) -> String {
-        match self {
-            Self::Native => Layout::Native.prefix(namespace, service),
-            Self::Kratos => Layout::Kratos.prefix(namespace, service),
-            Self::Root => Layout::GoZero.prefix(namespace, service),
-            Self::Plain => Layout::Plain.prefix(namespace, service),
-            Self::Overrides => settings::override_prefix(namespace, service),
-            Self::Settings => settings::service_key(namespace, service),
+    /// The areas of a service, each with the prefix of its keys. For [`Area::Settings`] it is the
+    /// whole key.
+    pub(crate) fn of_service(
+        namespace: &str,
+        service: &ServiceName,
+        added: &Prefixes,
+    ) -> BTreeMap<Self, String> {
+        let mut areas = BTreeMap::from([
+            (Self::Native, Layout::Native.prefix(namespace, service)),
+            (Self::Kratos, Layout::Kratos.prefix(namespace, service)),
+            (Self::Root, Layout::GoZero.prefix(namespace, service)),
+            (Self::Plain, Layout::Plain.prefix(namespace, service)),
+            (
+                Self::Overrides,
+                settings::override_prefix(namespace, service),
+            ),
+            (Self::Settings, settings::service_key(namespace, service)),
+        ]);
+        for (index, prefix) in added.prefixes.iter().enumerate() {
+            areas.insert(Self::Added(index), format!("{prefix}{service}/"));
         }
+        areas
     }
 
     /// The part of the keys before the service's name. `None` if services cannot be listed in this
@@ -185,7 +199,7 @@ impl Area {
             Self::Kratos => Some("/microservices/".to_owned()),
             Self::Plain => Some("/services/".to_owned()),
             Self::Settings => Some(format!("/registry-service/v1/{namespace}/")),
-            Self::Root | Self::Overrides => None,
+            Self::Root | Self::Overrides | Self::Added(_) => None,
         }
     }
 }
@@ -244,64 +258,72 @@ impl From<crate::Error> for Unreadable {
     }
 }
 
-/// Decodes a value from one of the areas that hold instances. `rest` is the part of the key after
-/// the prefix.
+/// Decodes a key in one of the areas that hold instances. `rest` is the part of the key after the
+/// prefix. Returns `None` for a copy, an instance of another service, and ordinary data.
 pub(crate) fn decode(
     area: Area,
     service: &ServiceName,
     rest: &str,
-    value: &Bytes,
-    revision: i64,
-) -> Result<Entry, Unreadable> {
+    kv: &KeyValueView,
+) -> Result<Option<Entry>, Unreadable> {
     if rest.is_empty() {
         return Err(Unreadable::new(
             "the key does not end in the id of an instance",
         ));
     }
+    if area != Area::Native && (is_copy(&kv.value) || is_of_nested_service(area, service, rest, kv))
+    {
+        return Ok(None);
+    }
+
+    let mut entry = match area {
+        Area::Native => Some(Entry {
+            layout: Layout::Native,
+            instance: native::decode(service, rest, value_text(&kv.value)?)?,
+        }),
+        Area::Kratos => Some(Entry {
+            layout: Layout::Kratos,
+            instance: kratos::decode(service, value_text(&kv.value)?)?,
+        }),
+        Area::Root => foreign::read(Place::NamedFolder, service, rest, kv)?,
+        Area::Plain => foreign::read(Place::Plain, service, rest, kv)?,
+        Area::Added(_) => foreign::read(Place::AddedPrefix, service, rest, kv)?,
+        Area::Overrides | Area::Settings => None,
+    };
+
+    if let Some(entry) = &mut entry {
+        entry.instance.revision = kv.mod_revision;
+    }
+    Ok(entry)
+}
+
+fn value_text(value: &[u8]) -> Result<&str, Unreadable> {
     if value.len() > VALUE_BYTES_MAX {
         return Err(Unreadable(format!(
             "the value has more than {VALUE_BYTES_MAX} bytes"
         )));
     }
-
-    let text = std::str::from_utf8(value);
-    let text = text.map_err(|_not_utf8| Unreadable::new("the value is not UTF-8"))?;
-    let (layout, instance) = match area {
-        Area::Native => (Layout::Native, native::decode(service, rest, text)),
-        Area::Kratos => (Layout::Kratos, kratos::decode(service, text)),
-        Area::Root if text.starts_with('{') => {
-            (Layout::GrpcNaming, grpc_naming::decode(service, rest, text))
-        }
-        Area::Root => (
-            Layout::GoZero,
-            host_port::decode_go_zero(service, rest, text),
-        ),
-        Area::Plain => (Layout::Plain, host_port::decode_plain(service, rest, text)),
-        Area::Overrides | Area::Settings => {
-            return Err(Unreadable::new("the key holds no instance"));
-        }
-    };
-
-    let mut instance = instance?;
-    instance.revision = revision;
-    Ok(Entry { layout, instance })
+    str::from_utf8(value).map_err(|_not_utf8| Unreadable::new("the value is not UTF-8"))
 }
 
 /// Whether a key with the prefix of a service belongs to a service with a longer name, as
 /// `shop/order/7` has the prefix of `shop`. `rest` is the part of the key after the prefix.
-pub(crate) fn is_of_nested_service(
-    area: Area,
-    service: &ServiceName,
-    rest: &str,
-    value: &[u8],
-) -> bool {
+fn is_of_nested_service(area: Area, service: &ServiceName, rest: &str, kv: &KeyValueView) -> bool {
+    let rest = Key::split(rest);
+    if rest.folder.is_empty() {
+        return false;
+    }
+
     match area {
-        Area::Kratos if rest.contains('/') => {
-            let name = kratos::service_name(value);
+        Area::Kratos => {
+            let name = kratos::service_name(&kv.value);
             name.is_some_and(|name| name.starts_with(&format!("{service}/")))
         }
-        Area::Root => rest.rsplit_once('/').is_some_and(|(_, id)| is_root_id(id)),
-        Area::Native | Area::Kratos | Area::Plain | Area::Overrides | Area::Settings => false,
+        Area::Root => {
+            rest.has_usual_id() || foreign::is_registration(Place::Anywhere, kv) == Ok(true)
+        }
+        Area::Added(_) => !prefixes::is_part_of_service(rest.folder),
+        Area::Native | Area::Plain | Area::Overrides | Area::Settings => false,
     }
 }
 
@@ -316,7 +338,7 @@ pub(crate) fn service_of(area: Area, rest: &str, value: &[u8]) -> Result<Service
                 None => rest.rsplit_once('/').map_or("", |(name, _id)| name),
             }
         }
-        Area::Native | Area::Root | Area::Plain | Area::Overrides => {
+        Area::Native | Area::Root | Area::Plain | Area::Overrides | Area::Added(_) => {
             rest.split_once('/').map_or("", |(name, _id)| name)
         }
     };
@@ -325,27 +347,6 @@ pub(crate) fn service_of(area: Area, rest: &str, value: &[u8]) -> Result<Service
         "" => Err(Unreadable::new("the key does not end in SERVICE/ID")),
         name => Ok(ServiceName::lenient(name)?),
     }
-}
-
-/// The service and the id in a key that may be one of go-zero or grpc naming. `None` if it cannot be.
-pub(crate) fn split_root_key(key: &str) -> Option<(&str, &str)> {
-    let has_other_layout = ["/registry/", "/registry-", "/microservices/", "/services/"]
-        .iter()
-        .any(|prefix| key.starts_with(prefix));
-    let parts = key.rsplit_once('/');
-    parts.filter(|(_, id)| !has_other_layout && is_root_id(id))
-}
-
-/// Whether a text is the last part of a key of go-zero, a lease id, or of grpc naming, an address.
-fn is_root_id(id: &str) -> bool {
-    id.parse::<i64>().is_ok() || Endpoint::at(Scheme::Grpc, id).is_ok()
-}
-
-/// Whether a value is an instance that go-zero or grpc naming has registered.
-pub(crate) fn is_root_instance(id: &str, value: &Bytes) -> bool {
-    // These layouts do not store the name of the service in the value.
-    let any = ServiceName::new("any");
-    !is_copy(value) && any.is_ok_and(|any| decode(Area::Root, &any, id, value, 0).is_ok())
 }
 
 /// An instance as JSON in the native layout, for the cache on disk.

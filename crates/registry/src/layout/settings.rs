@@ -22,6 +22,13 @@ pub struct Override {
 }
 
 impl Override {
+    /// Whether the override takes an instance out of service, by its status, availability or weight.
+    pub fn stops_calls(&self) -> bool {
+        self.enabled == Some(false)
+            || self.weight == Some(0)
+            || self.status.is_some_and(|status| status != Status::Up)
+    }
+
     /// Applies the override to an instance.
     pub fn apply(&self, instance: &mut Instance) {
         instance.enabled = self.enabled.unwrap_or(instance.enabled);

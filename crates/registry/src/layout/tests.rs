@@ -17,13 +17,16 @@ fn user() -> Instance {
 }
 
 fn read(area: Area, rest: &str, value: &str) -> Result<Entry, Unreadable> {
-    decode(
-        area,
-        &service("user"),
-        rest,
-        &Bytes::copy_from_slice(value.as_bytes()),
-        5,
-    )
+    let service = service("user");
+    let prefix = &Area::of_service("default", &service, &Prefixes::default())[&area];
+    let kv = KeyValueView {
+        key: format!("{prefix}{rest}").into(),
+        value: value.to_owned().into(),
+        mod_revision: 5,
+        lease: 77,
+        ..KeyValueView::default()
+    };
+    decode(area, &service, rest, &kv).map(Option::unwrap)
 }
 
 fn written(layout: Layout, instance: &Instance) -> (String, String) {
@@ -245,9 +248,9 @@ fn only_native_stores_instances_that_accept_no_calls() {
 
 #[test]
 fn prefixes_of_services_do_not_overlap() {
-    for area in Area::ALL {
-        let prefix = area.prefix("default", &service("user"));
-        let other = area.prefix("default", &service("user-admin"));
+    let areas = |name| Area::of_service("default", &service(name), &Prefixes::default());
+    for (area, prefix) in areas("user") {
+        let other = &areas("user-admin")[&area];
         assert!(
             area == Area::Settings || !other.starts_with(&prefix),
             "{area:?}"

@@ -106,6 +106,14 @@ impl Instance {
         self.endpoints.iter().find(wanted)
     }
 
+    /// Whether both have an endpoint with the same host and port.
+    pub(crate) fn shares_address(&self, other: &Self) -> bool {
+        self.endpoints.iter().any(|own| {
+            let mut others = other.endpoints.iter();
+            others.any(|other| own.host == other.host && own.port == other.port)
+        })
+    }
+
     /// Whether all fields but the revision are equal.
     pub fn same_for_callers(&self, other: &Self) -> bool {
         let Self {

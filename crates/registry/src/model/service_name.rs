@@ -25,12 +25,17 @@ impl ServiceName {
     /// `shop/order`. Letter case matters, as it does in the store. The service can be listed and
     /// called, but an instance can only be registered under a name that [`new`](Self::new) accepts.
     pub fn lenient(name: &str) -> Result<Self> {
+        // Jupiter's names have colons. `shop:80` is an address in the wrong place.
+        let has_port = name
+            .rsplit_once(':')
+            .is_some_and(|(_, end)| end.starts_with(|c: char| c.is_ascii_digit()));
         let is_valid = name.len() <= NAME_BYTES_MAX
+            && !has_port
             && name.ends_with(char::is_alphanumeric)
             && !name.contains("//")
             && name
                 .chars()
-                .all(|c| c.is_alphanumeric() || "-._/".contains(c));
+                .all(|c| c.is_alphanumeric() || "-._/:".contains(c));
         match is_valid {
             true => Ok(Self(name.into())),
             false => Err(bad_name(LENIENT, name)),

@@ -16,7 +16,18 @@ use catena_client::{
 };
 use serde::Deserialize;
 
-use crate::{Instance, Layout, Ulid, layout::EntryKind};
+use crate::{
+    Instance, Layout, Ulid,
+    layout::{EntryKind, StoredOverride},
+};
+
+/// What others have decided about an instance's keys in layouts other than the native one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Copies {
+    pub(crate) overridden: StoredOverride,
+    /// Whether the name belongs to another service there.
+    pub(crate) is_withdrawn: bool,
+}
 
 /// The keys that an instance should have, all attached to one lease.
 #[derive(Debug)]
@@ -68,15 +79,31 @@ impl DesiredKeys {
         namespace: &str,
         instance: &Instance,
         (layouts, kind): (&[Layout], EntryKind),
+        copies: &Copies,
         lease: i64,
         own_leases: &[i64],
         old_address_keys: &[Bytes],
     ) -> Self {
-        let desired = |layout: &Layout| DesiredKey {
-            layout: *layout,
-            key: kind.key(*layout, namespace, instance, lease).into(),
-            value: kind.value(*layout, namespace, instance).into(),
-            present: layout.can_represent(instance),
+        let mut for_others = instance.clone();
+        copies.overridden.apply(&mut for_others);
+        // Most clients of other frameworks ignore weights, so weight 0 removes the key too.
+        if copies.is_withdrawn || copies.overridden.fields.stops_calls() {
+            for_others.enabled = false;
+        }
+
+        let desired = |layout: &Layout| {
+            // Readers of the native layout apply the override themselves.
+            let instance = if *layout == Layout::Native {
+                instance
+            } else {
+                &for_others
+            };
+            DesiredKey {
+                layout: *layout,
+                key: kind.key(*layout, namespace, instance, lease).into(),
+                value: kind.value(*layout, namespace, instance).into(),
+                present: layout.can_represent(instance),
+            }
         };
 
         // Another process may have the address by now, so these keys are compared like all others.
@@ -260,7 +287,15 @@ mod tests {
 
     fn desired_keys(instance: &Instance, layouts: &[Layout]) -> DesiredKeys {
         let layouts = (layouts, EntryKind::Independent);
-        DesiredKeys::new("default", instance, layouts, LEASE, &[7, LEASE], &[])
+        DesiredKeys::new(
+            "default",
+            instance,
+            layouts,
+            &Copies::default(),
+            LEASE,
+            &[7, LEASE],
+            &[],
+        )
     }
 
     fn stored(desired_keys: &DesiredKeys, lease: i64) -> ObservedKeys {
@@ -361,6 +396,7 @@ mod tests {
             "default",
             &instance(),
             (&[Layout::GrpcNaming], EntryKind::Independent),
+            &Copies::default(),
             LEASE,
             &[LEASE],
             &old_address_keys,

@@ -21,13 +21,15 @@
 //! `desired_keys` defines the keys, and how the task recognises its own.
 //!
 //! To take an instance out of service, operators set an override ([`Registry::set_override`]).
+//! The task applies it to the keys in other layouts, whose readers know no overrides.
 //! Deleting its key does not help: the task writes it again within a second.
 
 mod client_slot;
 mod desired_keys;
+mod namesakes;
 mod registration_task;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::{fmt, time::Duration};
 

@@ -1,7 +1,7 @@
 //! Detects outages of the store, and stores that were restored or replaced.
 //!
-//! One task in each process reads a key every 2 seconds. The key need not exist; only the response
-//! header matters: it proves that the store is reachable and contains the cluster id and the
+//! One task in each process reads the key of the added prefixes every 2 seconds. The key need not
+//! exist: the response header proves that the store is reachable and contains the cluster id and the
 //! revision. After an outage, or when the cluster id changes or the revision goes back,
 //! [`StoreStatus::recoveries`] grows. Registrations and discovery then verify their keys, and
 //! registrations that are waiting to retry do so at once.
@@ -46,6 +46,8 @@ pub(crate) struct StoreStatus {
     /// The number of times that the store has recovered from an outage, was restored or was
     /// replaced. A single failed read counts as an outage here.
     pub(crate) recoveries: u64,
+    /// The revision of the last change of the added prefixes.
+    pub(crate) prefixes_revision: i64,
 }
 
 /// State kept between reads.
@@ -66,6 +68,7 @@ impl Monitor {
                 up: true,
                 readable: true,
                 recoveries: 0,
+                prefixes_revision: 0,
             },
             read_at: now,
             is_failing: false,
@@ -141,6 +144,10 @@ pub(crate) async fn monitor(kv: Arc<dyn Kv>, key: Bytes, status: watch::Sender<S
     loop {
         let read = timeout(PROBE_TIMEOUT, kv.range(request::get(key.clone())));
         let response = read.await.unwrap_or(Err(Error::Deadline));
+        if let Ok(response) = &response {
+            let stored = response.kvs.first();
+            monitor.status.prefixes_revision = stored.map_or(0, |kv| kv.view().mod_revision);
+        }
         monitor.record(
             response.map(|response| response.header.unwrap_or_default()),
             Instant::now(),

@@ -5,13 +5,16 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"log"
 	"slices"
 	"strings"
 
 	"catena/tests/peers/registry/peer"
 
 	"github.com/go-kratos/kratos/v2/registry"
+	kratosgrpc "github.com/go-kratos/kratos/v2/transport/grpc"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 )
 
 const (
@@ -80,5 +83,24 @@ func (k *kratos) Discover(ctx context.Context, service string, show func(any)) e
 	}
 	return ctx.Err()
 }
+
+func (k *kratos) Dial(ctx context.Context, service string) (*grpc.ClientConn, error) {
+	found := make(lists)
+	go func() {
+		log.Fatal(k.Discover(ctx, service, func(list any) { found <- list.([]*registry.ServiceInstance) }))
+	}()
+	return kratosgrpc.DialInsecure(ctx, kratosgrpc.WithEndpoint("discovery:///"+service), kratosgrpc.WithDiscovery(found),
+		kratosgrpc.WithPrintDiscoveryDebugLog(false), kratosgrpc.WithHealthCheck(false))
+}
+
+// lists passes the results of Discover to kratos' resolver.
+type lists chan []*registry.ServiceInstance
+
+func (l lists) GetService(context.Context, string) ([]*registry.ServiceInstance, error) {
+	return l.Next()
+}
+func (l lists) Watch(context.Context, string) (registry.Watcher, error) { return l, nil }
+func (l lists) Next() ([]*registry.ServiceInstance, error)              { return <-l, nil }
+func (l lists) Stop() error                                             { return nil }
 
 func key(service string) string { return namespace + "/" + service + "/" + id }

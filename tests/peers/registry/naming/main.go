@@ -11,6 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/naming/endpoints"
 	etcdresolver "go.etcd.io/etcd/client/v3/naming/resolver"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/resolver"
 )
 
@@ -65,6 +67,15 @@ func (n *naming) Discover(ctx context.Context, service string, show func(any)) e
 	}
 	<-ctx.Done()
 	return ctx.Err()
+}
+
+func (n *naming) Dial(_ context.Context, service string) (*grpc.ClientConn, error) {
+	builder, err := etcdresolver.NewBuilder(n.client)
+	if err != nil {
+		return nil, err
+	}
+	return grpc.NewClient("etcd:///"+service, grpc.WithResolvers(builder), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`))
 }
 
 // channel stands for the gRPC channel to which a resolver reports addresses.

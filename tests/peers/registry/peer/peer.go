@@ -1,5 +1,6 @@
 // Package peer is the common part of the test programs: their command line and their output.
 //
+//	PROGRAM ENDPOINT call SERVICE
 //	PROGRAM ENDPOINT discover SERVICE
 //	PROGRAM ENDPOINT register SERVICE ADDRESS
 //
@@ -18,12 +19,15 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 )
 
 // Registry registers and discovers instances with one library.
 type Registry interface {
 	// Discover calls show with the current list of the service's instances, and again after each change.
 	Discover(ctx context.Context, service string, show func(list any)) error
+	// Dial connects to the service with the resolver and the balancer of the library.
+	Dial(ctx context.Context, service string) (*grpc.ClientConn, error)
 	// Offer registers the address, or replaces the registered one.
 	Offer(ctx context.Context, service, address string) error
 	// Leave deregisters the address.
@@ -34,13 +38,19 @@ type Registry interface {
 func Main(open func(*clientv3.Client) Registry) {
 	log.SetFlags(0)
 	if len(os.Args) < 4 {
-		log.Fatal("usage: ENDPOINT discover SERVICE | ENDPOINT register SERVICE ADDRESS")
+		log.Fatal("usage: ENDPOINT call|discover SERVICE | ENDPOINT register SERVICE ADDRESS")
 	}
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{os.Args[1]}, DialTimeout: 5 * time.Second})
 	check(err)
 	defer client.Close()
 	ctx := context.Background()
 	registry, service := open(client), os.Args[3]
+	if os.Args[2] == "call" {
+		conn, err := registry.Dial(ctx, service)
+		check(err)
+		countCalls(ctx, conn)
+		return
+	}
 	if os.Args[2] == "discover" {
 		check(registry.Discover(ctx, service, show))
 		return

@@ -2,12 +2,12 @@
 //! go-zero. Programs with the original Go libraries discover Catena's registrations, and the other
 //! way round.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use catena_registry::{
-    Change, Discovery, Instance, Layout, RegisterOptions, Registrar, Registration, Registry,
-    RegistryOptions, ServiceName,
+    Change, Discovery, Instance, Layout, Override, RegisterOptions, Registrar, Registration,
+    Registry, RegistryOptions, ServiceName, Status,
 };
 use framework::{RunningTool, Target, Tool, programs::RegistryLibrary, wait_until};
 use futures_util::future::LocalBoxFuture;
@@ -28,6 +28,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(catena_discovers_registrations_of_other_libraries),
     case!(catena_sees_registrations_of_other_libraries_expire),
     case!(registrations_of_both_are_discovered),
+    case!(calls_of_other_libraries_follow_overrides),
     case!(other_libraries_discover_services_of_the_binary),
 ];
 
@@ -322,4 +323,84 @@ async fn wait_until_shown(program: &RunningTool, address: &str, expected: bool) 
     })
     .await
     .with_context(|| format!("printed:\n{}", program.output()))
+}
+
+/// The program calls two servers, and prints how they have shared each round of 100 calls.
+async fn calls_of_other_libraries_follow_overrides(interop: &InteropFixture) -> Result<()> {
+    let fixture = &interop.fixture;
+    let registry = fixture.registry()?;
+    let mut registrations = Vec::new();
+    for id in ["first", "second"] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+        let endpoint = format!("grpc://{}", listener.local_addr()?).parse()?;
+        let (_reporter, health) = tonic_health::server::health_reporter();
+        let router = tonic::service::Routes::new(health).into_axum_router();
+        tokio::spawn(axum::serve(listener, router).into_future());
+
+        let options = RegisterOptions {
+            layouts: vec![interop.layout()],
+            ..RegisterOptions::default()
+        };
+        let instance = Instance::new(fixture.service.clone(), id, vec![endpoint]);
+        let registration = registry.register_with_copies(instance, options).await?;
+        wait_registered(&registration).await?;
+        registrations.push(registration);
+    }
+    let second = registrations[1].instance().endpoints[0].address();
+
+    let none = Override::default();
+    let mut steps = vec![
+        (
+            Override {
+                status: Some(Status::Draining),
+                ..none
+            },
+            100,
+        ),
+        (
+            Override {
+                enabled: Some(false),
+                ..none
+            },
+            100,
+        ),
+        (
+            Override {
+                weight: Some(0),
+                ..none
+            },
+            100,
+        ),
+    ];
+    let mut name = fixture.service.to_string();
+    match interop.other_library {
+        RegistryLibrary::GoZero => name.push_str(".rpc"),
+        RegistryLibrary::Kratos => steps.push((
+            Override {
+                weight: Some(25),
+                ..none
+            },
+            80,
+        )),
+        RegistryLibrary::GrpcNaming => {}
+    }
+
+    let caller = interop.run(&["call", &name])?;
+    for step in steps {
+        for (change, expected) in [(none, 50), step] {
+            registry
+                .set_override(&fixture.service, "first", change)
+                .await?;
+            let what = format!("the second server gets {expected} calls after {change:?}");
+            wait_until(&what, STEP_TIMEOUT, async || {
+                let printed = caller.output();
+                let calls: BTreeMap<String, u32> =
+                    serde_json::from_str(printed.lines().next_back()?).ok()?;
+                (calls.get(&second) == Some(&expected)).then_some(())
+            })
+            .await
+            .with_context(|| caller.output())?;
+        }
+    }
+    Ok(())
 }

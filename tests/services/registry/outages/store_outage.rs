@@ -32,6 +32,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(two_hundred_registrations_return_after_an_outage),
     case!(writes_are_applied_at_most_once),
     case!(watches_and_renewals_resume),
+    case!(instance_that_answers_stays_until_its_client_can_return),
 ];
 
 async fn register(fixture: &Fixture, number: u16, ttl: Duration) -> Result<Registration> {
@@ -378,4 +379,45 @@ async fn watches_and_renewals_resume(store: &mut DedicatedStore) -> Result<()> {
         LeaseState::Alive { .. }
     ));
     Ok(())
+}
+
+/// Three programs have registered themselves. After the outage, the client of `late` still backs off,
+/// `dead` has crashed, and `leaving` deregisters.
+async fn instance_that_answers_stays_until_its_client_can_return(
+    store: &mut DedicatedStore,
+) -> Result<()> {
+    const TTL: Duration = Duration::from_secs(12);
+
+    let fixture = store.fixture();
+    let key = |id: &str| format!("{}/{id}", fixture.service);
+    let start_program = async |id: &str, ttl: Duration| {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+        let lease = fixture
+            .kv
+            .lease_grant(request::grant(ttl.as_secs().try_into()?))
+            .await?
+            .id;
+        let mut put = request::put(key(id), listener.local_addr()?.to_string());
+        put.lease = lease;
+        fixture.kv.put(put).await?;
+        anyhow::Ok((listener, lease))
+    };
+    let late = start_program("late", TTL).await?;
+    let dead = start_program("dead", TTL).await?;
+    // A long lease looks like one that is renewed.
+    let (_still_open, leaving) = start_program("leaving", 100 * TTL).await?;
+    let mut watcher = fixture.watch().await?;
+    wait_for_ids(&mut watcher, &["dead", "late", "leaving"]).await?;
+
+    store.kill()?;
+    wait_for_change(&mut watcher, "the outage", |change| change.stale).await?;
+    drop(dead);
+    store.restart().await?;
+    fixture.wait_for_key(&key("late"), false).await?;
+    wait_for_ids(&mut watcher, &["late", "leaving"]).await?;
+
+    fixture.kv.lease_revoke(leaving).await?;
+    wait_for_ids(&mut watcher, &["late"]).await?;
+    drop(late);
+    wait_for_ids(&mut watcher, &[]).await.map(drop)
 }

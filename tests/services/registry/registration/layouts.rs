@@ -251,6 +251,8 @@ async fn unreadable_values_are_skipped_and_counted(fixture: &Fixture) -> Result<
     for key in [
         fixture.native_key(1),
         format!("/microservices/{name}/1"),
+        format!("{name}/10.0.0.1:80"),
+        // This is ordinary data.
         format!("{name}/1"),
         format!("/services/{name}/1"),
     ] {

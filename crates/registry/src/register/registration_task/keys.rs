@@ -72,6 +72,8 @@ impl RegistrationTask {
     /// Attaches the keys to a lease, unless they are already as desired, and watches them from that
     /// revision on.
     pub(super) async fn write_keys(&mut self, lease: i64) -> Result<WriteResult, Failure> {
+        let mut watches = self.observe_copies().await?;
+
         let desired = self.desired_keys(lease);
         let mut response = with_timeout(self.store.kv.txn(desired.create_txn())).await?;
         let mut changed = response.succeeded;
@@ -112,10 +114,11 @@ impl RegistrationTask {
         self.old_address_keys.clear();
 
         let revision = response.header.unwrap_or_default().revision;
+        watches.extend(self.watch_keys(&desired, revision + 1).await?);
         Ok(WriteResult {
             revision,
             changed,
-            watches: self.watch_keys(&desired, revision + 1).await?,
+            watches,
         })
     }
 
@@ -141,6 +144,7 @@ impl RegistrationTask {
             &self.store.namespace,
             &self.instance,
             (&self.options.layouts, self.entry_kind),
+            &self.copies,
             lease,
             &self.own_leases,
             &self.old_address_keys,

@@ -12,10 +12,12 @@
 //!
 //! - `task`: the loops, and the commands of the owner.
 //! - `keys`: reads, writes and watches the registration's keys.
+//! - `copies`: follows what decides about the keys in other layouts.
 //! - `reports`: publishes the [`RegistrationState`](super::RegistrationState) and logs it.
 //! - `context`: what all registrations of a process share.
 
 mod context;
+mod copies;
 mod keys;
 mod reports;
 mod task;

@@ -22,7 +22,7 @@ use crate::{
     layout::EntryKind,
     register::{
         Command, OnConflict,
-        desired_keys::{ConflictingKey, KeyState},
+        desired_keys::{ConflictingKey, Copies, KeyState},
     },
     store::{STORE_BACKOFF, recovered, return_jitter},
 };
@@ -44,6 +44,9 @@ pub(crate) struct RegistrationTask {
     pub(super) instance: Instance,
     pub(super) options: RegisterOptions,
     pub(super) entry_kind: EntryKind,
+    pub(super) copies: Copies,
+    /// If set, the copies are withdrawn once an instance without this label registers among them.
+    pub(super) yields_without: Option<&'static str>,
     commands: mpsc::Receiver<Command>,
     pub(super) state: watch::Sender<RegistrationState>,
     /// The leases of this registration, newest last.
@@ -89,6 +92,7 @@ impl RegistrationTask {
         instance: Instance,
         options: RegisterOptions,
         entry_kind: EntryKind,
+        yields_without: Option<&'static str>,
         commands: mpsc::Receiver<Command>,
     ) -> (Self, watch::Receiver<RegistrationState>) {
         let (state, states) = watch::channel(RegistrationState::Registering {
@@ -106,6 +110,8 @@ impl RegistrationTask {
             options,
             entry_kind,
             commands,
+            copies: Copies::default(),
+            yields_without,
             state,
             own_leases: Vec::new(),
             lease_with_keys: None,
@@ -337,7 +343,7 @@ impl RegistrationTask {
         next_check.map_or(soon, |next_check| next_check.min(soon))
     }
 
-    /// Reads the lease and the keys and writes what differs. Returns whether anything did.
+    /// Reads the lease and the keys and writes what differs. Returns whether it has repaired a key.
     async fn check(&mut self, active: &mut ActiveLease) -> Result<bool, Failure> {
         let request = LeaseTimeToLiveRequest {
             id: active.lease,
@@ -349,6 +355,7 @@ impl RegistrationTask {
             return Err(Failure::LeaseLost);
         }
 
+        let copies_before = self.copies.clone();
         // A process that took the id from this registration may keep it.
         let may_take_over = std::mem::replace(&mut self.may_take_over, false);
         let written = self.write_keys(active.lease).await;
@@ -357,7 +364,7 @@ impl RegistrationTask {
         let written = written?;
         active.watches = Some(written.watches);
         self.report_registered(active.lease, written.revision);
-        Ok(written.changed)
+        Ok(written.changed && self.copies == copies_before)
     }
 
     /// Deletes the remaining keys, so that the instance is not left half registered, then waits for

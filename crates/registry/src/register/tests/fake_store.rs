@@ -71,7 +71,7 @@ struct Content {
 
 /// The store.
 #[derive(Debug)]
-pub(super) struct FakeStore {
+pub(crate) struct FakeStore {
     content: Mutex<Content>,
     availability: state::Sender<Availability>,
     written: state::Sender<()>,
@@ -220,7 +220,7 @@ fn has_duplicate_key(ops: &[RequestOp]) -> bool {
 }
 
 impl FakeStore {
-    pub(super) fn new() -> Arc<Self> {
+    pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             content: Mutex::default(),
             availability: state::channel(Availability::Up).0,
@@ -341,7 +341,7 @@ async fn forward_events(store: Arc<FakeStore>, request: WatchCreateRequest, to: 
 
 /// The [`Kv`] that the registry uses.
 #[derive(Debug)]
-pub(super) struct FakeKv(pub(super) Arc<FakeStore>);
+pub(crate) struct FakeKv(pub(crate) Arc<FakeStore>);
 
 #[async_trait]
 impl Kv for FakeKv {

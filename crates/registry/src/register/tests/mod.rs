@@ -1,5 +1,6 @@
 //! Registrations against a store in memory, in paused time.
 
-mod fake_store;
+mod copies;
+pub(crate) mod fake_store;
 mod outage;
 mod start;

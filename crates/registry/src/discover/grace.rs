@@ -1,0 +1,209 @@
+//! [`Grace`]: keeps the instances of other frameworks while their clients return after an outage.
+//!
+//! A Go client backs off for up to two minutes, but its lease gets only its TTL once the store is
+//! back. The lease of a healthy instance then expires. A watch does not say why a key was deleted,
+//! so after an outage this module asks the store which leases are renewed:
+//!
+//! | the key is deleted, and | the instance |
+//! |---|---|
+//! | its lease was being renewed | has deregistered, and leaves at once |
+//! | its lease was not renewed | stays for [`GRACE_PERIOD`], while its port accepts connections |
+//!
+//! Catena's own registrations need none of this, because they return within seconds.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use catena_client::{Kv, pb::LeaseTimeToLiveRequest};
+use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, sleep, timeout},
+};
+
+use super::service_table::{RowKey, ServiceTable};
+
+/// gRPC's longest backoff is 144 seconds. The rest is for registering again.
+pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(180);
+
+/// The shortest pause between two checks of a lease or of a port.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The result of a check.
+pub(super) enum Finding {
+    Lease { id: i64, state: LeaseState },
+    Port { row: RowKey, is_open: bool },
+}
+
+/// What the store says about a lease.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum LeaseState {
+    /// It cannot become overdue within this time.
+    Renewed(Duration),
+    Overdue,
+    Ended,
+    Unknown,
+}
+
+impl LeaseState {
+    /// Clients renew a lease after a third of its TTL, so with less than a third left they have missed
+    /// a renewal. Both times are in seconds.
+    fn of(left: i64, granted: i64) -> Self {
+        if left < 0 {
+            Self::Ended
+        } else if left.saturating_mul(3) < granted {
+            Self::Overdue
+        } else {
+            Self::Renewed(Duration::from_secs((left - granted / 3).unsigned_abs()))
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Normal,
+    Outage,
+    Recovering { until: Instant },
+}
+
+/// The checks for one service.
+pub(super) struct Grace {
+    kv: Arc<dyn Kv>,
+    phase: Phase,
+    lease_checks: FuturesUnordered<BoxFuture<'static, Finding>>,
+    port_checks: FuturesUnordered<BoxFuture<'static, Finding>>,
+    /// The rows that have an entry in `port_checks`.
+    checked_rows: BTreeSet<RowKey>,
+}
+
+impl Grace {
+    pub(super) fn new(kv: Arc<dyn Kv>) -> Self {
+        Self {
+            kv,
+            phase: Phase::Normal,
+            lease_checks: FuturesUnordered::new(),
+            port_checks: FuturesUnordered::new(),
+            checked_rows: BTreeSet::new(),
+        }
+    }
+
+    /// Starts the checks that are due. Call it after each change of the table or of the store's status.
+    pub(super) fn update(&mut self, table: &mut ServiceTable, is_store_readable: bool) {
+        if !is_store_readable {
+            self.phase = Phase::Outage;
+            self.lease_checks.clear();
+            table.overdue_leases = table.foreign_leases();
+        } else if self.phase == Phase::Outage {
+            let until = Instant::now() + GRACE_PERIOD;
+            self.phase = Phase::Recovering { until };
+            for lease in &table.overdue_leases {
+                self.check_lease(*lease, Duration::ZERO);
+            }
+        }
+
+        table.drop_replaced_rows();
+        for (row, address) in table.spared_rows() {
+            if self.checked_rows.insert(row.clone()) {
+                self.port_checks.push(check_port(row, address).boxed());
+            }
+        }
+    }
+
+    /// Waits for the result of a check. Cancel-safe.
+    pub(super) async fn next(&mut self) -> Finding {
+        tokio::select! {
+            Some(finding) = self.lease_checks.next() => finding,
+            Some(finding) = self.port_checks.next() => finding,
+            else => std::future::pending().await,
+        }
+    }
+
+    /// Returns whether the table must be published, and passed to [`update`](Self::update).
+    pub(super) fn apply(&mut self, table: &mut ServiceTable, finding: Finding) -> bool {
+        match finding {
+            Finding::Lease { id, state } => {
+                self.apply_lease(table, id, &state);
+                false
+            }
+            Finding::Port { row, is_open } => {
+                self.checked_rows.remove(&row);
+                if !is_open {
+                    table.drop_spared_row(&row);
+                }
+                true
+            }
+        }
+    }
+
+    fn apply_lease(&mut self, table: &mut ServiceTable, lease: i64, state: &LeaseState) {
+        if !matches!(self.phase, Phase::Recovering { until } if Instant::now() < until) {
+            self.phase = Phase::Normal;
+            self.lease_checks.clear();
+            table.overdue_leases.clear();
+            return;
+        }
+
+        let pause = match state {
+            LeaseState::Renewed(valid_for) => {
+                table.overdue_leases.remove(&lease);
+                CHECK_INTERVAL.max(*valid_for)
+            }
+            LeaseState::Overdue => {
+                table.overdue_leases.insert(lease);
+                CHECK_INTERVAL
+            }
+            LeaseState::Unknown => CHECK_TIMEOUT,
+            // The event of the deletion may still be on its way, so the last state stays.
+            LeaseState::Ended => return,
+        };
+        self.check_lease(lease, pause);
+    }
+
+    fn check_lease(&self, id: i64, pause: Duration) {
+        let kv = self.kv.clone();
+        self.lease_checks.push(Box::pin(async move {
+            sleep(pause).await;
+            let request = LeaseTimeToLiveRequest { id, keys: false };
+            let state = match timeout(CHECK_TIMEOUT, kv.lease_time_to_live(request)).await {
+                Ok(Ok(lease)) => LeaseState::of(lease.ttl, lease.granted_ttl),
+                Ok(Err(_)) | Err(_) => LeaseState::Unknown,
+            };
+            Finding::Lease { id, state }
+        }));
+    }
+}
+
+/// Reports a closed port at once, and an open one when its next check is due.
+async fn check_port(row: RowKey, address: String) -> Finding {
+    let connected = timeout(CHECK_TIMEOUT, TcpStream::connect(address)).await;
+    let is_open = connected.is_ok_and(|stream| stream.is_ok());
+    if is_open {
+        sleep(2 * CHECK_INTERVAL).await;
+    }
+    Finding::Port { row, is_open }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lease_is_overdue_with_less_than_a_third_left() {
+        let renewed = |secs| LeaseState::Renewed(Duration::from_secs(secs));
+        for (left, granted, expected) in [
+            (10, 10, renewed(7)),
+            (4, 10, renewed(1)),
+            (3, 10, LeaseState::Overdue),
+            (1, 3, renewed(0)),
+            (0, 2, LeaseState::Overdue),
+            (-1, 0, LeaseState::Ended),
+        ] {
+            assert_eq!(
+                LeaseState::of(left, granted),
+                expected,
+                "{left} of {granted}"
+            );
+        }
+    }
+}

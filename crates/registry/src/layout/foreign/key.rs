@@ -1,0 +1,110 @@
+//! [`Key`]: a key that may be a registration, as a folder and an id.
+
+use super::address::Address;
+
+/// Catena keeps its own data below `/ROOT/v1/NAMESPACE/`. Some of it has addresses and leases.
+const CATENA_ROOTS: &str = "acme auth backup certificates chat config config-gray config-history \
+    config-listener config-meta config-schema console databases gateway idempotency jobs limits \
+    mesh nacos nacos-service observe order-chain regions registry registry-client \
+    registry-override registry-service scaling users";
+
+/// Words in keys that have a lease and the address of their holder, but are no registrations.
+const HOLDER_WORDS: [&str; 9] = [
+    "election", "leader", "lock", "master", "mutex", "online", "owner", "primary", "session",
+];
+
+/// How the ids begin that people give to instances.
+const INSTANCE_WORDS: [&str; 3] = ["instance", "node", "server"];
+
+/// Lease ids and timestamps are at least this large. The numbers of records rarely are.
+const GENERATED_NUMBER_MIN: u64 = 1_000_000_000;
+
+/// The number of hexadecimal digits in a UUID.
+const UUID_DIGITS: usize = 32;
+
+/// A key, or the end of a key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Key<'a> {
+    /// Without its final slash. Empty if the key has no folder.
+    pub(crate) folder: &'a str,
+    pub(crate) id: &'a str,
+}
+
+impl<'a> Key<'a> {
+    /// Splits a key at its last slash. An id can be a URL, as in `stock/grpc://10.0.0.3:9000`.
+    pub(crate) fn split(key: &'a str) -> Self {
+        let before_url = match key.rsplit_once("://") {
+            Some((before, address)) if !address.contains('/') => before,
+            Some(_) | None => key,
+        };
+        match before_url.rfind('/') {
+            Some(slash) => Self {
+                folder: &key[..slash],
+                id: &key[slash + 1..],
+            },
+            None => Self {
+                folder: "",
+                id: key,
+            },
+        }
+    }
+
+    pub(crate) fn is_of_catena(self) -> bool {
+        let parts = self
+            .folder
+            .strip_prefix('/')
+            .and_then(|path| path.split_once("/v1/"));
+        parts.is_some_and(|(root, _namespace)| CATENA_ROOTS.split(' ').any(|own| own == root))
+    }
+
+    /// Whether the id is an address, a number or a UUID, as in most registrations.
+    pub(crate) fn has_usual_id(self) -> bool {
+        self.id.parse::<i64>().is_ok() || self.has_uuid() || !self.addresses().is_empty()
+    }
+
+    /// The addresses in the id. GoFrame separates several by commas.
+    pub(super) fn addresses(self) -> Vec<Address> {
+        let addresses: Option<_> = self.id.split(',').map(Address::parse).collect();
+        addresses.unwrap_or_default()
+    }
+
+    pub(super) fn has_generated_number(self) -> bool {
+        let number = self.id.parse::<i64>();
+        number.is_ok_and(|number| number.unsigned_abs() >= GENERATED_NUMBER_MIN)
+    }
+
+    /// Whether the id is what a person or a program would call the instance at this address.
+    pub(super) fn names_instance_at(self, address: &Address) -> bool {
+        let service = self.folder.rsplit('/').next().unwrap_or_default();
+        // go-zero takes a number from its settings, and its keys do not begin with a slash.
+        let is_of_go_zero = self.id.parse::<i64>().is_ok() && !self.folder.starts_with('/');
+
+        is_of_go_zero
+            || self.has_uuid()
+            || self.id.contains(&address.port.to_string())
+            || self.id.starts_with(service)
+            || INSTANCE_WORDS.iter().any(|word| self.id.starts_with(word))
+    }
+
+    /// Whether the key stands for a lock, an election or a session.
+    pub(super) fn names_holder(self, lease: i64) -> bool {
+        // etcd's locks and elections end in the lease, in hexadecimal.
+        if lease != 0 && self.id == format!("{lease:x}") {
+            return true;
+        }
+
+        let key = format!("{}/{}", self.folder, self.id).to_ascii_lowercase();
+        key.split(|c: char| !c.is_ascii_alphabetic())
+            .any(|word| HOLDER_WORDS.contains(&word.trim_end_matches('s')))
+    }
+
+    pub(super) fn has_folder_named(self, name: &str) -> bool {
+        let folders = format!("/{}/", self.folder).to_lowercase();
+        !name.is_empty() && folders.contains(&format!("/{}/", name.to_lowercase()))
+    }
+
+    fn has_uuid(self) -> bool {
+        let from_end = self.id.bytes().rev().filter(|byte| *byte != b'-');
+        from_end.take_while(u8::is_ascii_hexdigit).count() >= UUID_DIGITS
+    }
+}

@@ -1,0 +1,239 @@
+//! Tells registrations from ordinary data, and makes their instances.
+
+use catena_client::pb::KeyValueView;
+
+use super::{
+    address::Address,
+    key::Key,
+    value::{Form, Value},
+};
+use crate::{
+    Endpoint, Instance, Layout, Scheme, ServiceName, Status, WEIGHT_DEFAULT, WEIGHT_MAX,
+    layout::{Entry, Unreadable, value_text},
+};
+
+/// The label for a protocol that is neither HTTP nor gRPC.
+const PROTOCOL_LABEL: &str = "protocol";
+
+/// Where a key was found. The more the place suggests a service, the less the key has to show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// Anywhere in the store, in a search.
+    Anywhere,
+    /// Below a prefix that an operator has added.
+    AddedPrefix,
+    /// In the folder of a service that somebody has asked for by name.
+    NamedFolder,
+    /// Below `/services/`.
+    Plain,
+}
+
+/// A key with a value that can be parsed.
+struct Candidate<'a> {
+    key: Key<'a>,
+    lease: i64,
+    value: Value,
+}
+
+/// Reads an instance, which gets this service and id. Returns `None` for ordinary data, and an error
+/// for a key that looks like a registration but cannot be read.
+pub(crate) fn read(
+    place: Place,
+    service: &ServiceName,
+    id: &str,
+    kv: &KeyValueView,
+) -> Result<Option<Entry>, Unreadable> {
+    let found = recognise(place, kv)?;
+    Ok(found.map(|(candidate, addresses)| candidate.into_entry(place, service, id, &addresses)))
+}
+
+/// Like [`read`], for a caller that does not need the instance.
+pub(crate) fn is_registration(place: Place, kv: &KeyValueView) -> Result<bool, Unreadable> {
+    Ok(recognise(place, kv)?.is_some())
+}
+
+fn recognise(
+    place: Place,
+    kv: &KeyValueView,
+) -> Result<Option<(Candidate<'_>, Vec<Address>)>, Unreadable> {
+    let key = Key::split(str::from_utf8(&kv.key).unwrap_or_default());
+    if key.is_of_catena() {
+        return Ok(None);
+    }
+    let is_expected = suggests_registration(place, key, kv.lease);
+
+    let value = match value_text(&kv.value).and_then(Value::parse) {
+        Ok(value) => value,
+        Err(unreadable) if is_expected => return Err(unreadable),
+        Err(_other_data) => return Ok(None),
+    };
+    let candidate = Candidate {
+        key,
+        lease: kv.lease,
+        value,
+    };
+
+    let addresses = candidate.addresses();
+    match addresses.first() {
+        Some(address) if candidate.is_instance_at(place, address) => {
+            Ok(Some((candidate, addresses)))
+        }
+        Some(_) if is_expected && kv.lease == 0 => Err(Unreadable::new(
+            "the key has no lease, and the value is not an address of the form host:port",
+        )),
+        _ if is_expected || candidate.describes_its_service() => Err(candidate.missing_address()),
+        _ => Ok(None),
+    }
+}
+
+/// Whether the key alone is reason enough to report a value that cannot be read.
+fn suggests_registration(place: Place, key: Key<'_>, lease: i64) -> bool {
+    if key.names_holder(lease) {
+        return false;
+    }
+
+    let ends_in_address = key.addresses().iter().any(Address::is_unambiguous);
+    match place {
+        Place::Anywhere | Place::AddedPrefix => {
+            lease != 0 && (ends_in_address || key.id == lease.to_string())
+        }
+        Place::NamedFolder => lease != 0 || ends_in_address || key.has_generated_number(),
+        Place::Plain => true,
+    }
+}
+
+impl Candidate<'_> {
+    /// The addresses in the value. Those in the key count only if the value claims none.
+    fn addresses(&self) -> Vec<Address> {
+        if self.value.addresses.is_empty() {
+            return self.key.addresses();
+        }
+        let written = self.value.addresses.iter();
+        written.filter_map(|text| Address::parse(text)).collect()
+    }
+
+    fn is_instance_at(&self, place: Place, address: &Address) -> bool {
+        let Self { key, lease, value } = self;
+        let has_lease = *lease != 0;
+
+        if value.addresses.is_empty() {
+            let is_about_a_server = !value.has_other_fields || !value.protocol.is_empty();
+            let is_address = address.is_unambiguous() || key.id.contains('@');
+            return has_lease && is_address && is_about_a_server && !key.names_holder(*lease);
+        }
+
+        // People write these formats by hand too, without a lease.
+        let is_bare_address = value.form == Form::Text && address.scheme.is_none();
+        let is_standard = match place {
+            Place::Plain => is_bare_address,
+            Place::NamedFolder => is_bare_address || value.form == Form::GrpcNaming,
+            Place::Anywhere | Place::AddedPrefix => false,
+        };
+        let ends_in_address = key.addresses().iter().any(|own| own.is_same(address));
+        if is_standard
+            || (ends_in_address && (has_lease || !value.has_other_fields))
+            || (has_lease && key.id == lease.to_string())
+            || self.describes_its_service()
+        {
+            return true;
+        }
+
+        if key.names_holder(*lease) {
+            return false;
+        }
+        if is_bare_address && key.has_generated_number() && address.is_unambiguous() {
+            return true;
+        }
+        has_lease
+            && match (place, value.form) {
+                (Place::Anywhere, Form::Text) => {
+                    address.is_unambiguous() && key.names_instance_at(address)
+                }
+                (Place::Anywhere, _) => !value.has_other_fields,
+                (Place::AddedPrefix | Place::NamedFolder | Place::Plain, _) => true,
+            }
+    }
+
+    /// Whether the key has a lease, and the value has an address field and the name of its folder.
+    fn describes_its_service(&self) -> bool {
+        self.lease != 0
+            && !self.value.addresses.is_empty()
+            && self.key.has_folder_named(&self.value.service)
+    }
+
+    fn missing_address(&self) -> Unreadable {
+        Unreadable::new(match self.value.form {
+            Form::Settings | Form::Text => "the value is not an address of the form host:port",
+            Form::GrpcNaming | Form::Json => {
+                "the value has no host:port in `addr`, `address` or `endpoints`, or in `host` and `port`"
+            }
+        })
+    }
+
+    fn into_entry(
+        self,
+        place: Place,
+        service: &ServiceName,
+        id: &str,
+        addresses: &[Address],
+    ) -> Entry {
+        let endpoints = self.endpoints(place, addresses);
+        let mut value = self.value;
+        if !value.protocol.is_empty() && scheme(&value.protocol).is_none() {
+            value
+                .labels
+                .insert(PROTOCOL_LABEL.to_owned(), value.protocol);
+        }
+
+        let layout = match (place, value.form) {
+            (Place::Plain, _) => Layout::Plain,
+            (_, Form::GrpcNaming | Form::Json) => Layout::GrpcNaming,
+            (_, Form::Settings | Form::Text) => Layout::GoZero,
+        };
+        let instance = Instance {
+            version: value.version,
+            weight: value.weight.unwrap_or(WEIGHT_DEFAULT).min(WEIGHT_MAX),
+            enabled: !value.is_disabled,
+            status: if value.is_unhealthy {
+                Status::Down
+            } else {
+                Status::Up
+            },
+            region: value.region,
+            zone: value.zone,
+            metadata: value.labels,
+            ..Instance::new(service.clone(), id, endpoints)
+        };
+        Entry { layout, instance }
+    }
+
+    fn endpoints(&self, place: Place, addresses: &[Address]) -> Vec<Endpoint> {
+        let in_key = self
+            .key
+            .addresses()
+            .first()
+            .and_then(|address| address.scheme);
+        let stated = scheme(&self.value.protocol).or(in_key);
+        let assumed: &[Scheme] = if place == Place::Plain {
+            &[Scheme::Http, Scheme::Grpc]
+        } else if self.key.folder.starts_with("hertz/") {
+            &[Scheme::Http]
+        } else {
+            &[Scheme::Grpc]
+        };
+
+        let mut endpoints = Vec::new();
+        for address in addresses {
+            match address.scheme.or(stated) {
+                Some(scheme) => endpoints.push(address.endpoint(scheme)),
+                None => endpoints.extend(assumed.iter().map(|scheme| address.endpoint(*scheme))),
+            }
+        }
+        endpoints
+    }
+}
+
+fn scheme(protocol: &str) -> Option<Scheme> {
+    let known = [Scheme::Http, Scheme::Https, Scheme::Grpc, Scheme::Grpcs];
+    known.into_iter().find(|scheme| scheme.as_str() == protocol)
+}
