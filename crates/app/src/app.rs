@@ -346,8 +346,8 @@ impl App {
         if is_loopback(&address) && !own.has_local_store() {
             tracing::warn!(
                 address,
-                "only callers on this machine can reach this instance, but the store is not on a loopback \
-                 address: set the addresses with {listen_flag} and {advertise_flag}"
+                "only callers on this machine can reach this instance, but the store is not on a \
+                 loopback address: set the addresses with {listen_flag} and {advertise_flag}"
             );
         }
 
@@ -370,6 +370,7 @@ impl App {
                 ..defaults
             },
             ttl_later: settings.ttl_later,
+            is_yielding: settings.has_default_layouts && own.layouts.is_none(),
             check: self.inner.registration_check.clone(),
             draining: self.inner.draining.clone(),
         })
@@ -595,8 +596,8 @@ fn serve_routes(
 pub(crate) fn unprotected(address: &str, flag: &str) -> String {
     let port = address.rsplit_once(':').map_or("", |(_, port)| port);
     format!(
-        "other machines can reach {address} without authentication: turn it on with --auth, set {flag} to a loopback address, such as \
-         127.0.0.1:{port}, or allow access with --insecure"
+        "other machines can reach {address} without authentication: turn it on with --auth, set \
+         {flag} to a loopback address, such as 127.0.0.1:{port}, or allow access with --insecure"
     )
 }
 
@@ -607,7 +608,8 @@ pub fn listen_remedy(address: &str, flag: &str, error: &std::io::Error) -> Strin
         std::io::ErrorKind::AddrInUse => {
             let command = catena_util::platform::command_to_find_listener(port);
             format!(
-                "`{command}` shows the process that listens there: stop it, or set another address with {flag}"
+                "`{command}` shows the process that listens there: stop it, or set another \
+                 address with {flag}"
             )
         }
         std::io::ErrorKind::PermissionDenied => {

@@ -1,11 +1,11 @@
 //! The clients with which a program calls other services.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use catena_config::{ConfigOptions, StoreOptions};
 use catena_middleware::{Outbound, Transport};
 use catena_registry::{
-    Discovery, ServiceName, Watcher,
+    Change, Discovery, Scheme, ServiceName, Watcher,
     channel::{Channel, ChannelOptions, HttpClient},
 };
 use catena_upstream::{Caller, Documents, TABLE, Upstreams};
@@ -16,9 +16,20 @@ use crate::{
     balanced_transport, module::built_in::Selection,
 };
 
-/// The channels of a program, by service and by whether they reach only a built-in service.
+/// Which instances a client calls.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Targets {
+    /// All, with this protocol, whichever one they have registered.
+    Assuming(Scheme),
+    /// Those that have registered the protocol of the client.
+    Registered,
+    /// Only those of the built-in service.
+    BuiltIn,
+}
+
+/// The channels of a program.
 #[derive(Default)]
-pub(crate) struct Channels(BTreeMap<(ServiceName, bool), Channel>);
+pub(crate) struct Channels(BTreeMap<(ServiceName, Targets), Channel>);
 
 impl Channels {
     /// Metrics have one series for each name. Of two channels, that to the built-in service counts.
@@ -37,10 +48,20 @@ impl App {
     /// which includes the documents of `_shared`. `service` may also be a name that kratos or go-zero
     /// has registered, such as `Order.Rpc` or `shop/order`.
     pub fn http_client(&self, service: &str) -> Result<ServiceClient, StartError> {
+        self.http_client_to(service, Targets::Registered)
+    }
+
+    /// Like [`http_client`](Self::http_client), for a service whose registrations do not say HTTP.
+    #[doc(hidden)]
+    pub fn assumed_http_client(&self, service: &str) -> Result<ServiceClient, StartError> {
+        self.http_client_to(service, Targets::Assuming(Scheme::Http))
+    }
+
+    fn http_client_to(&self, service: &str, targets: Targets) -> Result<ServiceClient, StartError> {
         let service = ServiceName::lenient(service)?;
         let upstream = self.upstreams().of(&service);
         let preferences = self.upstreams().preferences(&service);
-        let instances = self.instances(service.clone());
+        let instances = self.instances(service.clone(), targets);
         let options = self.options_for(&service);
         let client =
             HttpClient::new(service, instances, None, options).with_preferences(preferences);
@@ -76,17 +97,23 @@ impl App {
     /// `balanced_transport(app.channel("shop")?, &Outbound::new(limit))`. There is one channel for
     /// each service, and `/metrics` includes its metrics.
     pub fn channel(&self, service: &str) -> Result<Channel, StartError> {
-        self.channel_to(service, false)
+        self.channel_to(service, Targets::Registered)
+    }
+
+    /// Like [`channel`](Self::channel), for a service whose registrations do not say gRPC.
+    #[doc(hidden)]
+    pub fn assumed_channel(&self, service: &str) -> Result<Channel, StartError> {
+        self.channel_to(service, Targets::Assuming(Scheme::Grpc))
     }
 
     /// Like [`channel`](Self::channel), for the built-in service `user` or `chat`. If another service
     /// has the same name, its instances get no calls.
     pub fn built_in_channel(&self, service: &str) -> Result<Channel, StartError> {
-        self.channel_to(service, true)
+        self.channel_to(service, Targets::BuiltIn)
     }
 
-    fn channel_to(&self, service: &str, is_built_in: bool) -> Result<Channel, StartError> {
-        let key = (ServiceName::lenient(service)?, is_built_in);
+    fn channel_to(&self, service: &str, targets: Targets) -> Result<Channel, StartError> {
+        let key = (ServiceName::lenient(service)?, targets);
         let mut channels = self.inner.channels.lock();
         if let Some(known) = channels.0.get(&key) {
             return Ok(known.clone());
@@ -95,12 +122,7 @@ impl App {
         let service = key.0.clone();
         let upstream = self.upstreams().of(&service);
         let preferences = self.upstreams().preferences(&service);
-        let mut selection = is_built_in.then(Selection::default);
-        let instances = self.instances(service.clone());
-        let instances = instances.map(move |change| match &mut selection {
-            Some(selection) => selection.apply(change),
-            None => change,
-        });
+        let instances = self.instances(service.clone(), targets);
 
         let options = self.options_for(&service);
         let channel = Channel::new(service, instances, None, options)
@@ -174,7 +196,9 @@ impl App {
     fn instances(
         &self,
         service: ServiceName,
-    ) -> impl Stream<Item = catena_registry::Change> + Send + 'static {
+        targets: Targets,
+    ) -> impl Stream<Item = Change> + Send + 'static {
+        let mut built_in = Selection::default();
         let registry = self.registry();
         // Settings and certificate stay current as long as a client exists, even if the `App` is dropped.
         let upstreams = self.inner.upstreams.clone();
@@ -196,5 +220,31 @@ impl App {
             let _kept = (&upstreams, &membership);
             Watcher::into_stream(watcher)
         })
+        .map(move |change| match targets {
+            Targets::Assuming(scheme) => assume(scheme, change),
+            Targets::Registered => change,
+            Targets::BuiltIn => built_in.apply(change),
+        })
     }
+}
+
+/// Gives the instances without this protocol its scheme, with TLS where they have TLS. Changes only
+/// `all`, which is what a channel reads.
+fn assume(scheme: Scheme, mut change: Change) -> Change {
+    let mut all = change.all.to_vec();
+    for instance in &mut all {
+        if instance.endpoint(&[scheme, scheme.secure()]).is_some() {
+            continue;
+        }
+        for endpoint in &mut Arc::make_mut(instance).endpoints {
+            endpoint.scheme = if endpoint.scheme.is_secure() {
+                scheme.secure()
+            } else {
+                scheme
+            };
+        }
+    }
+
+    change.all = all.into();
+    change
 }

@@ -24,7 +24,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::App;
+use crate::{App, module::built_in};
 
 /// Interval for checking conditions that have no notification. It is also the shortest time between
 /// two changes of the status, so that a check that flaps does not flood the store.
@@ -112,6 +112,8 @@ pub(crate) struct Registrant {
     pub(crate) options: RegisterOptions,
     /// A TTL from a source that needs the store. If it yields `None`, the TTL in `options` applies.
     pub(crate) ttl_later: Option<BoxFuture<'static, Option<Duration>>>,
+    /// Whether the instance leaves other layouts once a team's own service has its name there.
+    pub(crate) is_yielding: bool,
     pub(crate) check: RegistrationCheck,
     /// Cancelled when shutdown begins.
     pub(crate) draining: CancellationToken,
@@ -141,6 +143,7 @@ impl Registrant {
             mut options,
             ttl_later,
             check,
+            is_yielding,
             draining,
         } = self;
 
@@ -155,7 +158,13 @@ impl Registrant {
             }
             instance.status = check.next_status(&service, Status::Starting);
             // The copies are for programs that use the layouts of other frameworks.
-            registry.register_with_copies(instance, options).await
+            if is_yielding {
+                registry
+                    .register_yielding(instance, options, built_in::LABEL)
+                    .await
+            } else {
+                registry.register_with_copies(instance, options).await
+            }
         };
 
         let registration = tokio::select! {

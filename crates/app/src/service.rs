@@ -80,6 +80,8 @@ pub(crate) struct RegistrationSettings {
     pub(crate) layouts: Option<Vec<Layout>>,
     pub(crate) ttl: Option<Duration>,
     pub(crate) is_built_in: bool,
+    /// Whether `layouts` are a built-in service's defaults, which make way for a team's own service.
+    pub(crate) has_default_layouts: bool,
     /// A TTL from a source that needs the store. If it yields `None`, `ttl` applies.
     pub(crate) ttl_later: Option<BoxFuture<'static, Option<Duration>>>,
 }

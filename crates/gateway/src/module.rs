@@ -81,7 +81,8 @@ impl Module for GatewayModule {
             );
         }
         if settings.get(&REGION).is_some() != settings.get(&GLOBAL_ENDPOINTS).is_some() {
-            let problem = "--gateway-region and --gateway-global-endpoints belong together: set both, or neither";
+            let problem = "--gateway-region and --gateway-global-endpoints belong together: set \
+                both, or neither";
             return Err(problem.to_owned());
         }
         Ok(())
@@ -91,7 +92,8 @@ impl Module for GatewayModule {
         let listen = values.text("gateway.listen");
         if redirect_address(values).is_some_and(|plain| plain == listen && !plain.ends_with(":0")) {
             return Err(format!(
-                "{listen} cannot serve both HTTPS and plain HTTP: give --gateway-listen another port, such as 443"
+                "{listen} cannot serve both HTTPS and plain HTTP: give --gateway-listen another \
+                 port, such as 443"
             ));
         }
         let has_tls = !values.text("tls-cert").is_empty();
@@ -159,6 +161,11 @@ impl Module for GatewayModule {
         head_limits(settings).set();
         let (offer, has_routes) = (Offer::of(context.values()), CancellationToken::new());
         context.spawn(offer.clone().record(app.kv(), app.namespace().to_owned()));
+        context.spawn(offer.clone().record_omitted(
+            app.kv(),
+            app.namespace().to_owned(),
+            context.modules(),
+        ));
         readiness::wait_for_upstreams(context, &offer, has_routes.clone())?;
 
         let users = offer.has("user").then(|| user_client(context));
@@ -286,7 +293,8 @@ impl GatewayModule {
         }
 
         if documents.own_keys().iter().any(|key| key == "access") {
-            let advice = "has no effect here: write it below the key auth, in the settings that --auth names";
+            let advice = "has no effect here: write it below the key auth, in the settings that \
+                --auth names";
             documents.warn("access", advice);
         }
         Ok(tables)

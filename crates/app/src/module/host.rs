@@ -275,6 +275,8 @@ impl Context<'_> {
             return Ok(service.without_registration());
         }
 
+        let setting = format!("{}.{}", self.module.name(), LAYOUTS.name);
+        service.registration.has_default_layouts = self.values().given(&setting).is_none();
         let layouts = parse::layouts(settings.text(LAYOUTS.name));
         Ok(service
             .map_access(|rules| rules.with_own_endpoint("/{*rest}"))

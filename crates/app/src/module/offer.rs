@@ -49,7 +49,8 @@ impl Offer {
         let is_known = |name: &&str| known.split(',').any(|known| known == *name);
         match catena_text::list(&self.0).find(|name| !is_known(name)) {
             Some(name) if self.0 != ALL && self.0 != NONE => Err(format!(
-                "--gateway-built-in cannot have {name:?}: expected {ALL}, {NONE}, or some of {known}"
+                "--gateway-built-in cannot have {name:?}: expected {ALL}, {NONE}, or some of \
+                 {known}"
             )),
             Some(_) | None => Ok(()),
         }
@@ -67,24 +68,25 @@ impl Offer {
 
     /// Records the offer, as soon as the store takes it.
     pub async fn record(self, kv: Arc<dyn Kv>, namespace: String) {
-        let write = async || {
-            if Self::read(&*kv, &namespace).await?.0 != self.0 {
-                kv.put(request::put(key(&namespace), self.0.clone()))
-                    .await?;
-            }
-            Result::<()>::Ok(())
-        };
+        record(&*kv, key(&namespace), &self.0, ALL).await;
+    }
 
-        while let Err(error) = write().await {
-            if error.code() == tonic::Code::PermissionDenied {
-                // The roles of earlier releases lack this key, and need none for the default.
-                if self.0 != ALL {
-                    tracing::warn!(%error, "cannot record --gateway-built-in: run `catena ctl grant gateway` again");
-                }
-                return;
+    /// Records the services that are left out, for collectors, which do not know the modules.
+    #[doc(hidden)]
+    pub async fn record_omitted(self, kv: Arc<dyn Kv>, namespace: String, modules: &[&dyn Module]) {
+        let mut names = Vec::new();
+        for module in modules {
+            if self.omits(*module) {
+                names.push(module.registered_name());
             }
-            sleep(RETRY_PAUSE).await;
         }
+        record(&*kv, Self::omitted_key(&namespace), &names.join(","), "").await;
+    }
+
+    /// The key with the registered names of the services that are left out, separated by commas.
+    #[doc(hidden)]
+    pub fn omitted_key(namespace: &str) -> String {
+        format!("/{}/v1/{namespace}/omitted", Self::KEY_ROOT)
     }
 
     /// The names of the services that the last gateway to start does not offer, and that do not run.
@@ -116,6 +118,29 @@ impl Offer {
         let found = kv.range(request::get(key(namespace))).await?.kvs.pop();
         let text = found.map(|found| String::from_utf8_lossy(&found.value()).into_owned());
         Ok(Self(text.unwrap_or_else(|| ALL.to_owned())))
+    }
+}
+
+/// Writes a key if its value differs, as soon as the store takes it. A missing key means `default`.
+async fn record(kv: &dyn Kv, key: String, text: &str, default: &'static str) {
+    let write = async || {
+        let found = kv.range(request::get(key.clone())).await?.kvs.pop();
+        if found.map_or(default.into(), |found| found.value()) != text {
+            kv.put(request::put(key.clone(), text.to_owned())).await?;
+        }
+        Result::<()>::Ok(())
+    };
+
+    while let Err(error) = write().await {
+        if error.code() == tonic::Code::PermissionDenied {
+            // The roles of earlier releases lack this key, and need none for the default.
+            if text != default {
+                tracing::warn!(%error, "cannot record --gateway-built-in: run `catena ctl grant \
+                    gateway` again");
+            }
+            return;
+        }
+        sleep(RETRY_PAUSE).await;
     }
 }
 

@@ -197,8 +197,9 @@ async fn test_receivers(client: &Client) -> Result<Vec<String>> {
 
 /// Needs no collector, because the service may be the last collector.
 async fn forget(roster: &Roster, service: &str) -> Result<()> {
-    let unavailable = |error| Error::of(&reasons::UNAVAILABLE).with_source(error);
-    if roster.is_up(service).await.map_err(unavailable)? {
+    let unavailable = || Error::of(&reasons::UNAVAILABLE);
+    let is_up = roster.is_up(service).await;
+    if is_up.map_err(|error| unavailable().with_source(error))? {
         let problem = format!("{service} has an instance that is up: stop it first");
         return Err(Error::of(&reasons::CONFLICT).with_message(problem));
     }
@@ -206,7 +207,8 @@ async fn forget(roster: &Roster, service: &str) -> Result<()> {
         Error::of(&reasons::NOT_FOUND)
             .with_message(format!("no service {service} is expected to run"))
     };
-    let was_expected = roster.forget(service).await.map_err(unavailable)?;
+    let was_expected = roster.forget(service).await;
+    let was_expected = was_expected.map_err(|error| unavailable().with_source(error))?;
     was_expected.then_some(()).ok_or_else(missing)
 }
 

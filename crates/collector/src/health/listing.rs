@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use catena_client::pb::KeyValueView;
-use catena_registry::{Endpoint, Status};
+use catena_registry::{Endpoint, Status, Ulid};
 use serde::Deserialize;
 
 use crate::directory::Registered;
@@ -39,15 +39,14 @@ pub(super) struct RosterUpdate {
     pub(super) machines: String,
     /// The key of an instance that is up, and its revision. The update is valid while that key is
     /// unchanged.
-    pub(super) witness_key: Bytes,
-    pub(super) witness_revision: i64,
+    pub(super) witness: Option<(Bytes, i64)>,
 }
 
 struct Instance {
     status: Status,
     machine: String,
-    key: Bytes,
-    revision: i64,
+    /// Its key and revision. `None` in the layouts of other frameworks.
+    stored: Option<(Bytes, i64)>,
 }
 
 /// The value of an instance in the native layout.
@@ -102,8 +101,7 @@ impl Service {
 
         Some(RosterUpdate {
             machines,
-            witness_key: witness.key.clone(),
-            witness_revision: witness.revision,
+            witness: witness.stored.clone(),
         })
     }
 
@@ -111,8 +109,7 @@ impl Service {
         self.instances.push(Instance {
             status,
             machine: machine.to_owned(),
-            key: kv.key.clone(),
-            revision: kv.mod_revision,
+            stored: Some((kv.key.clone(), kv.mod_revision)),
         });
     }
 }
@@ -158,4 +155,40 @@ impl Listing {
             registered,
         }
     }
+
+    pub(super) fn has_instances(&self, service: &str) -> bool {
+        self.services
+            .get(service)
+            .is_some_and(|service| !service.instances.is_empty())
+    }
+
+    /// Adds an instance that discovery has found, unless Catena has registered it.
+    pub(super) fn add_foreign(&mut self, instance: &catena_registry::Instance) {
+        let Some(endpoint) = instance.endpoints.first() else {
+            return;
+        };
+        // Discovery can be behind the native keys of this listing.
+        if instance.epoch != Ulid::NIL {
+            return;
+        }
+
+        let service = self
+            .services
+            .entry(instance.service.to_string())
+            .or_default();
+        service.instances.push(Instance {
+            status: instance.status,
+            machine: endpoint.host.clone(),
+            stored: None,
+        });
+    }
+}
+
+/// Removes the services that the gateways have left out since their entries were written. `omitted`
+/// has their names.
+pub(super) fn drop_omitted(roster: &mut Keys, omitted: &KeyValueView) {
+    let names = String::from_utf8_lossy(&omitted.value);
+    roster.retain(|(name, entry)| {
+        entry.mod_revision > omitted.mod_revision || !names.split(',').any(|other| other == name)
+    });
 }

@@ -6,28 +6,34 @@
 //! Only an operator deletes the key. An orderly shutdown does not, because a restart begins in the same
 //! way, and the start that follows may fail.
 //!
+//! A built-in service is no longer expected once the gateways leave it out, until it is up again.
+//!
 //! Gateways are not registered. Each has a record with a lease in the configuration centre, which
 //! stands for its registration here.
 
 use std::{sync::Arc, time::Duration};
 
-use catena_app::App;
+use catena_app::{App, module::Offer};
 use catena_client::{
     Kv, Result,
     pb::TxnRequest,
     request::{self, Operation},
 };
 use catena_data::now_ms;
-use catena_registry::Status;
+use catena_registry::{Discovery, Registry, ServiceName, Status};
+use catena_util::task::try_join_all;
 use tokio::{time::timeout, try_join};
 use tonic::Code;
 
 use super::{
     Check,
-    listing::{GATEWAY, Keys, Listing},
+    listing::{GATEWAY, Keys, Listing, drop_omitted},
     services::{self, ReadError},
 };
 use crate::{KEY_ROOT, directory::Directory};
+
+/// How soon a new service of another framework is noticed, if only a search of the store finds it.
+const SEARCH_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The keys of the roster, of the registry and of the gateways.
 #[derive(Clone)]
@@ -36,6 +42,9 @@ pub(crate) struct Roster {
     prefix: String,
     registry_prefix: String,
     gateway_prefix: String,
+    omitted_key: String,
+    /// Finds the services of other frameworks. They have no namespace, so only `default` expects them.
+    other_layouts: Option<Registry>,
 }
 
 impl Roster {
@@ -46,6 +55,8 @@ impl Roster {
             prefix: format!("/{KEY_ROOT}/v1/{namespace}/services/"),
             registry_prefix: format!("/registry/v1/{namespace}/"),
             gateway_prefix: format!("/config-listener/v1/{namespace}/{GATEWAY}/"),
+            omitted_key: Offer::omitted_key(namespace),
+            other_layouts: (namespace == "default").then(|| app.registry()),
         }
     }
 
@@ -56,7 +67,7 @@ impl Roster {
     }
 
     /// Whether an instance of the service is up.
-    pub(crate) async fn is_up(&self, service: &str) -> Result<bool> {
+    pub(crate) async fn is_up(&self, service: &str) -> catena_registry::Result<bool> {
         let found = self.read().await?.services.remove(service);
         Ok(found.is_some_and(|service| service.statuses().any(|status| status == Status::Up)))
     }
@@ -89,17 +100,26 @@ impl Roster {
         }
     }
 
-    async fn read(&self) -> Result<Listing> {
-        let (roster, registry, gateways) = try_join!(
+    async fn read(&self) -> catena_registry::Result<Listing> {
+        let (mut roster, registry, gateways, omitted) = try_join!(
             self.below(&self.prefix),
             self.below(&self.registry_prefix),
-            self.read_gateways()
+            self.below_if_allowed(&self.gateway_prefix),
+            self.below_if_allowed(&self.omitted_key)
         )?;
-        Ok(Listing::new(roster, registry, gateways))
+        for (_, omitted) in omitted.iter().flatten() {
+            drop_omitted(&mut roster, omitted);
+        }
+
+        let mut listing = Listing::new(roster, registry, gateways);
+        if let Some(registry) = &self.other_layouts {
+            add_other_layouts(&mut listing, registry).await?;
+        }
+        Ok(listing)
     }
 
-    async fn read_gateways(&self) -> Result<Option<Keys>> {
-        match self.below(&self.gateway_prefix).await {
+    async fn below_if_allowed(&self, prefix: &str) -> Result<Option<Keys>> {
+        match self.below(prefix).await {
             Err(error) if error.code() == Code::PermissionDenied => Ok(None),
             found => found.map(Some),
         }
@@ -129,10 +149,12 @@ impl Roster {
             };
 
             // A collector that is behind must not bring back a service that was removed since.
-            let is_current = request::modified_at(update.witness_key, update.witness_revision);
+            let is_current = update
+                .witness
+                .map(|(key, revision)| request::modified_at(key, revision));
             let put = request::put(format!("{}{name}", self.prefix), update.machines);
             let txn = TxnRequest {
-                compare: vec![is_current],
+                compare: Vec::from_iter(is_current),
                 success: vec![put.op()],
                 failure: Vec::new(),
             };
@@ -140,4 +162,23 @@ impl Roster {
         }
         Ok(())
     }
+}
+
+/// Adds the instances of the services that have none in the native layout.
+async fn add_other_layouts(
+    listing: &mut Listing,
+    registry: &Registry,
+) -> catena_registry::Result<()> {
+    let mut names = registry.service_names(SEARCH_AGE_MAX).await?;
+    let expected = listing.services.keys();
+    names.extend(expected.filter_map(|name| ServiceName::lenient(name).ok()));
+    names.retain(|name| name.as_str() != GATEWAY && !listing.has_instances(name.as_str()));
+
+    let reads = Vec::from_iter(names.iter().map(|name| registry.instances(name)));
+    for snapshot in try_join_all(reads).await? {
+        for instance in snapshot.instances.iter() {
+            listing.add_foreign(instance);
+        }
+    }
+    Ok(())
 }

@@ -22,7 +22,7 @@ pub(super) enum ReadError {
     #[error("no answer")]
     Timeout,
     #[error(transparent)]
-    Store(#[from] catena_client::Error),
+    Store(#[from] catena_registry::Error),
 }
 
 /// One check for each service, or one without a subject if the services are unknown.
@@ -111,6 +111,31 @@ mod tests {
         }
 
         Listing::new(roster, registry, Some(Vec::new()))
+    }
+
+    #[test]
+    fn service_that_the_gateways_leave_out_is_expected_only_if_it_was_up_since() {
+        let at = |revision, (name, kv): (String, KeyValueView)| {
+            (
+                name,
+                KeyValueView {
+                    mod_revision: revision,
+                    ..kv
+                },
+            )
+        };
+        let mut roster = vec![
+            at(3, key("chat", "m0")),
+            at(3, key("shop", "m0")),
+            at(9, key("user", "m0")),
+        ];
+        let (_, omitted) = at(5, key("", "user,chat"));
+
+        crate::health::listing::drop_omitted(&mut roster, &omitted);
+        assert_eq!(
+            Vec::from_iter(roster.iter().map(|(name, _)| name)),
+            ["shop", "user"]
+        );
     }
 
     #[test]

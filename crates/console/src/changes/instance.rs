@@ -7,6 +7,7 @@ use catena_client::{
 use catena_middleware::{Error, Result};
 use catena_registry::{
     Instance, Override, Status, WEIGHT_MAX,
+    discover::OtherKey,
     layout::{StoredOverride, override_key},
 };
 use maud::{Markup, html};
@@ -68,12 +69,16 @@ pub(super) async fn plan<'a>(
         failure: Vec::new(),
     };
 
+    let other_keys = console.store.other_keys(instance).await?;
     let others = instances
         .iter()
         .filter(|it| it.id != id && it.is_callable());
     Ok(Plan {
         object,
-        preview: preview(instance, change, action, others.count()),
+        preview: html! {
+            (preview(instance, change, action, others.count()))
+            (unreached_callers(&other_keys, change))
+        },
         state: format!("{revision} {}", instance.epoch),
         run: Box::pin(async move {
             let response = console.app.kv().txn(txn).await.map_err(unavailable)?;
@@ -113,6 +118,28 @@ fn next_override(
             "权重范围是 0 到 10000",
         ))),
         false => Ok(change),
+    }
+}
+
+/// Names the keys whose readers will not see the override.
+fn unreached_callers(other_keys: &[OtherKey], change: Override) -> Markup {
+    html! {
+        @for other in other_keys {
+            @if change.stops_calls() {
+                @if !other.is_written_by_catena {
+                    (notice(&format!("{} {}", t(
+                        "The program writes its own key. Clients that read it still call this \
+                         instance:",
+                        "该程序自己写入注册键，直接读取此键的客户端仍会调用该实例：",
+                    ), other.key)))
+                }
+            } @else if change.weight.is_some() && !other.carries_weight {
+                (notice(&format!("{} {}", t(
+                    "Clients that read this key do not see the weight:",
+                    "直接读取此键的客户端看不到该权重：",
+                ), other.key)))
+            }
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use catena_collector::{
     topology::{Node, NodeKind, Topology},
 };
 use catena_middleware::Result;
-use catena_registry::{Instance, Status};
+use catena_registry::{Instance, Status, discover::UnreadableKey};
 use catena_util::task::join_all;
 use maud::{Markup, html};
 
@@ -60,9 +60,11 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
         scaling::overview(console),
         mesh::overview(console)
     );
-    let (mut names, searches_all) = (names?, params.text("layouts") == "all");
+    let mut names = names?;
     names.extend(lost.iter().cloned());
 
+    let searches_all = params.text("layouts") == "all";
+    let mut unreadable = Vec::new();
     if searches_all {
         let listing = console
             .store
@@ -71,6 +73,7 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
             .await
             .map_err(unavailable)?;
         names.extend(listing.services.iter().map(ToString::to_string));
+        unreadable = listing.unreadable;
     }
 
     let paging = Paging::new(params, names.len(), PAGE_SERVICES)?;
@@ -92,14 +95,27 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
         section.card {
             (table(&figure_titles(&[t("Service", "服务"), t("Instances", "实例")], &[]), &rows))
             (paging.links)
-            p { a href="?layouts=all" { (t("Also search the store for services of go-zero and gRPC naming", "同时查找 go-zero 和 gRPC naming 注册的服务")) } }
+            p { a href="?layouts=all" { (t("Look for registrations that cannot be read", "查找无法读取的注册信息")) } }
         }
+        div { @if searches_all { (unreadable_keys(&unreadable)) } }
         div { (scaling) }
         div { (mesh) }
     };
 
     let page = Page::new(t("Services", "服务"), content);
     Ok(if searches_all { page.once() } else { page })
+}
+
+fn unreadable_keys(keys: &[UnreadableKey]) -> Markup {
+    let rows = html! {
+        @for unreadable in keys.iter().take(PAGE_INSTANCES) {
+            tr { td { code { (unreadable.key) } } td { (hide(&unreadable.reason)) } }
+        }
+    };
+    card(
+        t("Registrations that cannot be read", "无法读取的注册信息"),
+        &table(&[t("Key", "键"), t("Reason", "原因")], &rows),
+    )
 }
 
 fn health(instances: &[Arc<Instance>], node: Option<&Node>, is_lost: bool) -> Markup {

@@ -20,6 +20,7 @@ use catena_middleware::{Error, Result};
 use catena_registry::{
     Discovery, Instance, Registry, RegistryOptions, ServiceName,
     config::{self, ConfigCenter},
+    discover::OtherKey,
 };
 use futures_util::{TryFutureExt, future::BoxFuture};
 use parking_lot::Mutex;
@@ -30,6 +31,9 @@ use crate::{
     namespace,
     timeouts::part,
 };
+
+/// Pages that refresh at the same time share one search for services.
+const SEARCH_AGE_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// The status of one member, and all members.
 pub(crate) type Cluster = (pb::StatusResponse, Vec<pb::Member>);
@@ -158,13 +162,26 @@ impl Store {
 
     /// The registered services; the last known ones if no member answers.
     pub(crate) async fn services(&self) -> Result<Vec<ServiceName>> {
-        match part(async { self.registry()?.services().await.map_err(unavailable) }).await {
+        let read = self.registry()?.service_names(SEARCH_AGE_MAX);
+        match part(read.map_err(unavailable)).await {
             Ok(services) => {
-                let names = Vec::from_iter(services.into_iter().map(|it| it.name));
+                let names = Vec::from_iter(services);
                 Ok(self.last_services.lock().insert(names).clone())
             }
             Err(error) => self.last_services.lock().clone().ok_or(error),
         }
+    }
+
+    /// The keys under which clients of other frameworks find an instance.
+    pub(crate) async fn other_keys(&self, instance: &Instance) -> Result<Vec<OtherKey>> {
+        let Instance { service, id, .. } = instance.clone();
+        let read = self.read_open_registry(|registry| {
+            Box::pin(async move { registry.stored_instance(&service, &id).await })
+        });
+        Ok(read
+            .await?
+            .map(|stored| stored.other_keys)
+            .unwrap_or_default())
     }
 
     pub(crate) async fn instances(&self, service: &str) -> Result<Arc<[Arc<Instance>]>> {

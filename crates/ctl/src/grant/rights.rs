@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use bytes::Bytes;
 use catena_api::etcd::authpb::permission::Type as Access;
 use catena_app::module::{
-    Module,
+    Module, Offer,
     global_store::{Writer, problems_prefix},
 };
 use catena_client::request::prefix_end;
@@ -122,7 +122,8 @@ impl Service {
             prefixes.push(String::new());
         }
         if self.is_built_in("collector") {
-            // It checks that a gateway runs.
+            // It checks that a gateway runs, and expects no service that the gateways leave out.
+            prefixes.push(Offer::omitted_key(&self.namespace));
             prefixes.push(self.key("config-listener", &format!("{GATEWAY}/")));
         }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use catena_client::{pb::RangeRequest, request};
 use catena_config::center::review::Draft;
-use catena_registry::{Discovery, Registry, RegistryOptions};
+use catena_registry::{Registry, RegistryOptions};
 use catena_util::task::join_all;
 use futures_util::future::join;
 use serde_json::Value;
@@ -114,9 +114,9 @@ impl Lookup<'_> {
             ..RegistryOptions::default()
         };
         let registry = Registry::new(self.app?.kv(), options).ok()?;
-        let services = timeout(TIMEOUT, registry.services()).await;
+        let services = timeout(TIMEOUT, registry.service_names(Duration::ZERO)).await;
         let _store_is_down = timeout(TIMEOUT, registry.close()).await;
         let services = services.ok()?.ok()?.into_iter();
-        Some(services.map(|it| it.name.as_str().to_owned()).collect())
+        Some(services.map(|name| name.to_string()).collect())
     }
 }

@@ -1,11 +1,16 @@
-//! `catena ctl svc`: lists services and their instances, and overrides instances.
+//! The subcommands of `catena ctl svc`, and those that list and watch.
 
 use std::{collections::BTreeSet, pin::pin, sync::Arc};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::Result;
 use catena_app::module::{built_in, table};
 use catena_registry::{
-    Discovery, Instance, Override, Registry, ServiceName, Status, discover::UnreadableKey,
+    Discovery, Instance, Override, Registry, ServiceName, discover::UnreadableKey,
+};
+
+use super::{
+    overrides, prefixes,
+    text::{BASIC_COLUMNS, COLUMNS, cell, has_attributes, row, status_of},
 };
 
 /// Subcommands of `catena ctl svc`.
@@ -13,7 +18,7 @@ use catena_registry::{
 pub(crate) enum Command {
     /// List services, or the instances of one
     ///
-    /// Services that kratos and go-zero have registered are included. The columns for versions,
+    /// Services that other frameworks have registered are included. The columns for versions,
     /// zones and labels appear if an instance has any. Registrations that cannot be read are
     /// reported on the standard error stream, with the reason.
     Ls {
@@ -48,6 +53,9 @@ pub(crate) enum Command {
         #[arg(long, conflicts_with_all = ["enabled", "weight", "status"])]
         clear: bool,
     },
+    /// Name further prefixes under which services register
+    #[command(subcommand)]
+    Prefix(prefixes::Command),
 }
 
 /// Runs a subcommand.
@@ -63,13 +71,7 @@ pub(crate) async fn run(registry: &Registry, command: Command) -> Result<()> {
             id,
             clear: true,
             ..
-        } => {
-            registry
-                .clear_override(&ServiceName::lenient(&service)?, &id)
-                .await?;
-            crate::print(&format!("{service}/{id}: override removed"));
-            Ok(())
-        }
+        } => overrides::clear(registry, &ServiceName::lenient(&service)?, &id).await,
         Command::Override {
             service,
             id,
@@ -84,8 +86,9 @@ pub(crate) async fn run(registry: &Registry, command: Command) -> Result<()> {
                 weight,
                 status,
             };
-            set_override(registry, &ServiceName::lenient(&service)?, &id, change).await
+            overrides::set(registry, &ServiceName::lenient(&service)?, &id, change).await
         }
+        Command::Prefix(command) => prefixes::run(registry, command).await,
     }
 }
 
@@ -116,8 +119,8 @@ async fn services(registry: &Registry) -> Result<()> {
     warn_of(&listing.unreadable);
     if !listing.is_complete {
         crate::print_to_stderr(
-            "warning: not all keys of the store were searched, so services of go-zero and grpc \
-             naming may be missing; `catena ctl svc ls SERVICE` lists any service",
+            "warning: not all keys of the store were searched, so services of other \
+             frameworks may be missing; `catena ctl svc ls SERVICE` lists any service",
         );
     }
     Ok(())
@@ -146,9 +149,9 @@ fn clash(service: &ServiceName, instances: &[Arc<Instance>]) -> Option<String> {
     let ids = Vec::from_iter(others.map(|instance| cell(&instance.id))).join(", ");
     (!ids.is_empty()).then(|| {
         format!(
-            "warning: the name {service} clashes: these instances are not of the built-in service: {ids}. \
-             Built-in routes do not call them, but other callers of {service} reach both services; \
-             rename your service, or do not run the built-in one"
+            "warning: the name {service} clashes: these instances are not of the built-in \
+             service: {ids}. Built-in routes do not call them, but other callers of {service} \
+             reach both services; rename your service, or do not run the built-in one"
         )
     })
 }
@@ -201,105 +204,5 @@ async fn watch(registry: &Registry, service: &ServiceName) -> Result<()> {
         if !crate::print_to_reader(&line)? {
             return Ok(());
         }
-    }
-}
-
-async fn set_override(
-    registry: &Registry,
-    service: &ServiceName,
-    id: &str,
-    change: Override,
-) -> Result<()> {
-    ensure!(
-        change != Override::default(),
-        "nothing to override: set --enabled, --weight or --status, or remove an override with --clear"
-    );
-
-    let snapshot = registry.instances(service).await?;
-    let found = snapshot.instances.iter().find(|instance| instance.id == id);
-    let Some(found) = found else {
-        bail!(
-            "no instance {id:?} of {service:?} is registered; `catena ctl svc ls {service}` lists all instances"
-        );
-    };
-
-    registry.set_override(service, id, change).await?;
-    let mut seen = (**found).clone();
-    change.apply(&mut seen);
-    crate::print(&format!("{service}/{id}: callers see {}", state(&seen)));
-    Ok(())
-}
-
-/// What callers see of an instance.
-fn state(instance: &Instance) -> String {
-    let enabled = if instance.enabled { "" } else { ", disabled" };
-    format!(
-        "{}, weight {}{enabled}",
-        status_word(instance.status),
-        instance.weight
-    )
-}
-
-const STATUSES: [(&str, Status); 4] = [
-    ("starting", Status::Starting),
-    ("up", Status::Up),
-    ("draining", Status::Draining),
-    ("down", Status::Down),
-];
-
-fn status_word(status: Status) -> &'static str {
-    let found = STATUSES.iter().find(|(_, known)| *known == status);
-    found.map_or("", |(word, _)| word)
-}
-
-fn status_of(word: &str) -> Result<Status> {
-    let found = STATUSES.iter().find(|(known, _)| *known == word);
-    found.map_or_else(
-        || bail!("unknown status {word:?}"),
-        |(_, status)| Ok(*status),
-    )
-}
-
-/// The columns of the table of instances. The weight is part of the state.
-const COLUMNS: [&str; 6] = ["ID", "ENDPOINTS", "STATE", "VERSION", "ZONE", "LABELS"];
-
-/// The number of columns that are always shown.
-const BASIC_COLUMNS: usize = 3;
-
-fn has_attributes(instance: &Instance) -> bool {
-    !instance.version.is_empty() || instance.zone.is_some() || labels(instance).next().is_some()
-}
-
-/// The labels that users have set.
-fn labels(instance: &Instance) -> impl Iterator<Item = (&String, &String)> {
-    let labels = instance.metadata.iter();
-    labels.filter(|(name, _)| *name != built_in::LABEL)
-}
-
-fn row(instance: &Instance) -> [String; COLUMNS.len()] {
-    let endpoints: Vec<String> = instance.endpoints.iter().map(ToString::to_string).collect();
-    let labels: Vec<String> = labels(instance)
-        .map(|(name, value)| format!("{name}={value}"))
-        .collect();
-    [
-        instance.id.as_str(),
-        &endpoints.join(","),
-        &state(instance),
-        &instance.version,
-        instance.zone.as_deref().unwrap_or_default(),
-        &labels.join(","),
-    ]
-    .map(cell)
-}
-
-/// Stored text with its control characters escaped, or `-` if it is empty.
-fn cell(text: &str) -> String {
-    let escape = |c: char| match c {
-        '"' | '\'' | '\\' => c.to_string(),
-        _ => c.escape_debug().to_string(),
-    };
-    match text {
-        "" => "-".to_owned(),
-        _ => text.chars().map(escape).collect(),
     }
 }
