@@ -27,6 +27,7 @@
 
 pub mod annotated;
 mod binding;
+mod call_rules;
 mod client;
 mod metadata;
 pub mod relay;
@@ -43,6 +44,7 @@ use catena_middleware::error::Reason;
 use serde::Deserialize;
 
 pub use annotated::{AnnotatedMatch, AnnotatedRoute, AnnotatedRoutes};
+pub use call_rules::CallRules;
 pub use response::event_stream::accepts_events;
 pub use schema::descriptor_set::DescriptorSets;
 pub use schema::fields;

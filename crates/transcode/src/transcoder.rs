@@ -21,7 +21,7 @@ use catena_registry::channel::Channel;
 use http::{HeaderMap, HeaderValue, Request, header};
 
 use super::{
-    AnnotatedMatch, DescriptorSets, GrpcMethod, UNKNOWN_METHOD, binding::Binding,
+    AnnotatedMatch, CallRules, DescriptorSets, GrpcMethod, UNKNOWN_METHOD, binding::Binding,
     schema::methods::Methods, transcoded_service::TranscodedService,
 };
 
@@ -36,6 +36,8 @@ struct Shared {
     /// The services that were called, by name. Their number is limited, because clients can only
     /// call services that a route names.
     upstreams: ArcSwap<HashMap<String, Arc<TranscodedService>>>,
+    /// The same for routes with [`CallRules::assumes_grpc`].
+    assumed_upstreams: ArcSwap<HashMap<String, Arc<TranscodedService>>>,
     descriptor_sets: ArcSwap<DescriptorSets>,
 }
 
@@ -46,6 +48,7 @@ impl Transcoder {
             shared: Arc::new(Shared {
                 app: app.clone(),
                 upstreams: ArcSwap::default(),
+                assumed_upstreams: ArcSwap::default(),
                 descriptor_sets: ArcSwap::default(),
             }),
         }
@@ -66,7 +69,7 @@ impl Transcoder {
     ) -> Result<Response> {
         pass_on_authorization(request.headers());
         let GrpcMethod { service, method } = target;
-        let upstream = self.upstream(service)?;
+        let upstream = self.upstream(service, &request)?;
         let mut methods = self.methods(service, &upstream).await?;
         if methods.get(method).is_none() {
             methods = self.read_methods_again(service, &upstream).await?;
@@ -90,7 +93,7 @@ impl Transcoder {
         mut request: Request<Body>,
     ) -> Result<Response> {
         pass_on_authorization(request.headers());
-        let upstream = self.upstream(service)?;
+        let upstream = self.upstream(service, &request)?;
         let (http_method, path) = (request.method(), request.uri().path());
         let is_websocket = is_websocket(request.headers());
 
@@ -140,7 +143,7 @@ impl Transcoder {
         pass_on_authorization(request.headers());
         let parameters = route.rule.path.parameters(request.uri().path());
         let parameters = parameters.ok_or_else(|| Error::of(&reasons::ROUTE_NOT_FOUND))?;
-        let upstream = self.upstream(&route.service)?;
+        let upstream = self.upstream(&route.service, &request)?;
         upstream.call(&route.binding, &parameters, request).await
     }
 
@@ -170,13 +173,29 @@ impl Transcoder {
         self.shared.descriptor_sets.load().get(service)
     }
 
-    fn upstream(&self, service: &str) -> Result<Arc<TranscodedService>> {
-        let Shared { app, upstreams, .. } = &*self.shared;
+    fn upstream(&self, service: &str, request: &Request<Body>) -> Result<Arc<TranscodedService>> {
+        let Shared {
+            app,
+            upstreams,
+            assumed_upstreams,
+            ..
+        } = &*self.shared;
+        let assumes_grpc = CallRules::of(request.extensions()).assumes_grpc;
+        let upstreams = if assumes_grpc {
+            assumed_upstreams
+        } else {
+            upstreams
+        };
         if let Some(upstream) = upstreams.load().get(service) {
             return Ok(upstream.clone());
         }
 
-        let channel = app.channel(service).map_err(Error::internal)?;
+        let channel = if assumes_grpc {
+            app.assumed_channel(service)
+        } else {
+            app.channel(service)
+        };
+        let channel = channel.map_err(Error::internal)?;
         let transport = balanced_transport(channel.clone(), &Outbound::without_limit());
         let instances = move || hash_instances(&channel);
         let upstream = TranscodedService::new(service, transport, instances, app.closing());

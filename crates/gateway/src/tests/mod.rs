@@ -12,6 +12,7 @@
 //! - [`policies`]: rate limits and other overload protection;
 //! - [`descriptor_sets`]: REST calls of a gRPC service without reflection;
 //! - [`annotated_routes`]: routes that a built-in service declares in its `.proto` file;
+//! - [`own_projects`]: a team's own tokens and registrations;
 //! - [`grpc_web`]: gRPC calls of web pages;
 //! - [`forwarding`]: the servers of a `url`, prefixes, trailers and origins;
 //! - [`canary`]: canary releases through the services of a route;
@@ -29,6 +30,7 @@ mod forwarding;
 mod grpc_web;
 mod live_routes;
 mod own_endpoints;
+mod own_projects;
 mod policies;
 mod request_table;
 mod rule_bypasses;

@@ -26,11 +26,13 @@ const BYTES_EXPECTED: usize = 128;
 
 type Object = BTreeMap<String, Json>;
 
-/// Encodes JSON, and collects the violations of invalid fields. Unknown fields are ignored.
+/// Encodes JSON, and collects the violations of invalid fields.
 ///
 /// Private methods return `None` if the JSON does not have the expected type. The method for the
 /// field then adds the violation.
 pub(super) struct Encoder<'a, 'b> {
+    /// Otherwise, unknown fields are ignored.
+    pub(super) refuses_unknown_fields: bool,
     out: Vec<u8>,
     /// The name of the current value in errors, such as `items[1].name`.
     path: String,
@@ -69,6 +71,7 @@ impl<'a, 'b> Encoder<'a, 'b> {
         mask_roots: &'a [MessageDescriptor],
     ) -> Self {
         Self {
+            refuses_unknown_fields: false,
             out: Vec::with_capacity(BYTES_EXPECTED),
             path: String::new(),
             violations: Vec::new(),
@@ -179,6 +182,8 @@ impl<'a, 'b> Encoder<'a, 'b> {
                 }
             } else if let Some(extension) = message.get_extension_by_json_name(name) {
                 self.field(&field!(extension), json);
+            } else if self.refuses_unknown_fields && name != "@type" {
+                self.violate("unknown", "是未知字段", "is not a known field");
             }
             self.path.truncate(outer);
         }

@@ -12,17 +12,20 @@ use prost_reflect::FieldDescriptor;
 
 use super::{encoder::Encoder, field_mask, named_user::NamedUser, parameter::Parameter};
 use crate::{
+    CallRules,
     binding::{Binding, BodyTarget, HttpBody},
     schema::any_types::TypeResolver,
 };
 
 /// Creates messages from the body, the query and the path of a request. The path takes precedence
 /// over the query, and the query over the body. With an annotation, the query sets only the fields
-/// that the body cannot set.
+/// that the body cannot set. None of them can set a field that the route fills from a claim.
 pub(crate) struct RequestFields {
     binding: Arc<Binding>,
     /// Those of the query, then those of the path.
     parameters: Vec<Parameter>,
+    claimed: Vec<Parameter>,
+    refuses_unknown_fields: bool,
     user: Option<NamedUser>,
     /// Whether the update mask is created from the body.
     fills_mask: bool,
@@ -52,6 +55,10 @@ impl RequestFields {
         };
         parameters.extend(in_path);
 
+        let rules = CallRules::of(&request.extensions);
+        let claimed = claimed_parameters(&binding, rules.claimed_fields(&request.extensions)?)?;
+        parameters.retain(|given| !claimed.iter().any(|field| given.is_within(field.path())));
+
         let fills_mask = request.method == Method::PATCH
             && binding.update_mask.as_ref().is_some_and(|mask| {
                 let mut given = parameters.iter().filter(|given| given.is_within([mask]));
@@ -70,6 +77,8 @@ impl RequestFields {
         Ok(Self {
             binding,
             parameters,
+            claimed,
+            refuses_unknown_fields: rules.refuses_unknown_fields,
             user: user.transpose()?,
             fills_mask,
             content_type: content_type.unwrap_or_default().into_owned(),
@@ -83,6 +92,7 @@ impl RequestFields {
     /// The encoded message for a body. The error names all invalid fields.
     pub(crate) fn message(&self, body: &Bytes, types: &mut TypeResolver<'_>) -> Result<Vec<u8>> {
         let mut encoder = Encoder::new(types, &self.binding.mask_roots);
+        encoder.refuses_unknown_fields = self.refuses_unknown_fields;
         match &self.binding.body {
             BodyTarget::Nothing => {}
             BodyTarget::Message => self.encode_body(None, body, &mut encoder)?,
@@ -93,6 +103,11 @@ impl RequestFields {
         }
         if let Some(user) = &self.user {
             user.encode(body, &mut encoder)?;
+        }
+
+        // The last value of a field applies, also within a oneof.
+        for parameter in &self.claimed {
+            parameter.encode(&mut encoder);
         }
         encoder.finish()
     }
@@ -122,12 +137,25 @@ impl RequestFields {
             json = Json::Object([(field.name().to_owned(), json)].into());
         }
 
-        for parameter in &self.parameters {
+        for parameter in self.parameters.iter().chain(&self.claimed) {
             parameter.remove_from(&mut json);
         }
         encoder.message(&self.binding.input, &json);
         Ok(())
     }
+}
+
+/// Fails if a field does not exist, because the client could then set the field that was meant.
+fn claimed_parameters(binding: &Binding, fields: Vec<(String, String)>) -> Result<Vec<Parameter>> {
+    let parameters = fields.into_iter().map(|(name, text)| {
+        Parameter::new(&binding.input, name.clone(), text).ok_or_else(|| {
+            let message = binding.input.full_name();
+            Error::internal(format!(
+                "{message} has no field {name:?}, which `from-token` of the route names"
+            ))
+        })
+    });
+    parameters.collect()
 }
 
 fn path_parameters(binding: &Binding, path: &[(String, String)]) -> Result<Vec<Parameter>> {

@@ -8,7 +8,7 @@ use catena_middleware::{
     error::{Error, Result},
     protocol::Protocol,
 };
-use catena_registry::{ServiceName, balance::Split, channel::ReplayableBody};
+use catena_registry::{Scheme, ServiceName, balance::Split, channel::ReplayableBody};
 use http::{Request, Response};
 use rand::{Rng, seq::IndexedRandom};
 
@@ -44,6 +44,7 @@ impl Destinations {
     /// `client` returns the client for an address.
     pub(super) fn services(
         services: &[WeightedService],
+        assumed: Option<Scheme>,
         mut client: impl FnMut(Address) -> Arc<UpstreamClient>,
     ) -> Self {
         let mut names: Vec<&ServiceName> = services.iter().map(|entry| &entry.name).collect();
@@ -57,7 +58,7 @@ impl Destinations {
                 .collect();
             let selects_instances = groups.iter().any(|(selector, _)| !selector.is_empty());
             Destination {
-                client: client(Address::Service(name.clone())),
+                client: client(Address::Service(name.clone(), assumed)),
                 weight: groups.iter().map(|(_, weight)| u64::from(*weight)).sum(),
                 split: selects_instances.then(|| Split::new(&groups)),
             }

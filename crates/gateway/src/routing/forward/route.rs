@@ -50,7 +50,9 @@ impl Route {
         shared: Arc<Shared>,
     ) -> Self {
         let destinations = match &settings.target {
-            Target::Services(services) => Destinations::services(services, &mut upstream),
+            Target::Services(services) => {
+                Destinations::services(services, settings.protocol, &mut upstream)
+            }
             Target::Url(servers) => Destinations::one(upstream(Address::Url(servers.clone()))),
             Target::Grpc(_) | Target::Annotated(_) | Target::Folder(_) | Target::Reply(_) => {
                 Destinations::default()
@@ -58,7 +60,7 @@ impl Route {
         };
 
         let mirror = settings.mirror.clone();
-        let mirror = mirror.map(|name| upstream(Address::Service(name)));
+        let mirror = mirror.map(|name| upstream(Address::Service(name, settings.protocol)));
         Self {
             label: settings.path.as_str().into(),
             destinations,
@@ -89,7 +91,7 @@ impl Route {
                 let used = services.iter().filter(|it| it.weight > 0);
                 used.map(|it| it.name.clone()).collect()
             }
-            Target::Grpc(method) => Vec::from_iter(ServiceName::new(&method.service).ok()),
+            Target::Grpc(method) => Vec::from_iter(ServiceName::lenient(&method.service).ok()),
             Target::Annotated(name) => vec![name.clone()],
             Target::Url(_) | Target::Folder(_) | Target::Reply(_) => Vec::new(),
         }
@@ -128,6 +130,10 @@ impl Route {
                 changes.apply_to_request(request.headers_mut());
             }
         };
+
+        if let Some(rules) = &settings.call_rules {
+            request.extensions_mut().insert(rules.clone());
+        }
 
         match &settings.target {
             Target::Folder(folder) => return folder.respond(settings, &self.shared, request),

@@ -10,7 +10,7 @@ use catena_middleware::{
     protocol::Protocol,
 };
 use catena_registry::{
-    Change, Discovery, Endpoint, Instance, ServiceName, balance,
+    Change, Discovery, Endpoint, Instance, Scheme, ServiceName, balance,
     channel::{Channel, ChannelOptions, EndsWithResponse, HttpClient, TlsOptions},
 };
 use futures_util::stream;
@@ -69,7 +69,7 @@ impl UpstreamClient {
     pub(super) async fn has_instance_at(&self, url: &BaseUrl) -> bool {
         let is_same = |endpoint: &Endpoint| url.has_address_of(endpoint);
         match &self.address {
-            Address::Service(name) => {
+            Address::Service(name, _) => {
                 let found = self.app.registry().instances(name).await;
                 let mut instances = found.iter().flat_map(|found| found.instances.iter());
                 instances.any(|instance| instance.endpoints.iter().any(is_same))
@@ -83,7 +83,7 @@ impl UpstreamClient {
 
     /// Whether the registry answers, and has no living instance with this URL.
     pub(super) async fn has_lost(&self, url: &str) -> bool {
-        let Address::Service(name) = &self.address else {
+        let Address::Service(name, _) = &self.address else {
             return false;
         };
         let address = url.split_once("://").map_or(url, |(_, address)| address);
@@ -105,7 +105,10 @@ impl UpstreamClient {
         }
 
         let client = match &self.address {
-            Address::Service(name) => self.app.http_client(name.as_str()),
+            Address::Service(name, Some(Scheme::Http)) => {
+                self.app.assumed_http_client(name.as_str())
+            }
+            Address::Service(name, _) => self.app.http_client(name.as_str()),
             Address::Url(servers) => {
                 let (service, changes) = external_service(servers)?;
                 let changes = stream::iter([changes]);
@@ -125,7 +128,13 @@ impl UpstreamClient {
         }
 
         let channel = match &self.address {
-            Address::Service(name) => self.app.channel(name.as_str()).map_err(Error::internal)?,
+            Address::Service(name, Some(Scheme::Grpc)) => self
+                .app
+                .assumed_channel(name.as_str())
+                .map_err(Error::internal)?,
+            Address::Service(name, _) => {
+                self.app.channel(name.as_str()).map_err(Error::internal)?
+            }
             Address::Url(servers) => {
                 let (service, changes) = external_service(servers)?;
                 Channel::new(

@@ -1,19 +1,20 @@
 //! Reads the settings of one route, and refuses those that contradict each other.
 
-use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
 
 use catena_middleware::{
     client_address::Network,
     path::{Methods, PathPattern, RuleCheck},
 };
-use catena_registry::ServiceName;
-use catena_transcode::GrpcMethod;
+use catena_registry::{Scheme, ServiceName};
+use catena_transcode::{CallRules, GrpcMethod};
 use catena_util::de::quantity;
 use http::{HeaderName, StatusCode};
 use serde::{Deserialize, Deserializer, de::Error};
 
 use super::{
     Forwarding, RouteSettings, Template,
+    calls::{UnknownFields, claimed_fields},
     conditions::{Conditions, Host},
     header_changes::{HeaderFields, is_unlikely_condition},
     networks::Networks,
@@ -53,6 +54,10 @@ struct Fields {
     url: Option<Urls>,
     trust: Option<Trust>,
     grpc: Option<Parsed<GrpcTarget>>,
+    protocol: Option<Parsed<Scheme>>,
+    #[serde(default, deserialize_with = "claimed_fields")]
+    from_token: Option<BTreeMap<String, String>>,
+    unknown_fields: Option<Parsed<UnknownFields>>,
     mirror: Option<Parsed<ServiceName>>,
     rewrite: Option<Parsed<Rewrite>>,
     timeout: Option<Parsed<Duration>>,
@@ -137,6 +142,9 @@ impl Fields {
                 "`trust` only with a `url` that starts with https://",
             ));
         }
+        if self.grpc.is_some() && self.protocol() == Some(Scheme::Http) {
+            return Err(invalid("no `protocol: http` together with `grpc`"));
+        }
         if self.grpc.is_some() && (self.rewrite.is_some() || self.mirror.is_some()) {
             return Err(invalid("no `rewrite` and no `mirror` together with `grpc`"));
         }
@@ -206,6 +214,9 @@ impl Fields {
             grpc: _,
             trust: _,
             // The others apply only to some targets.
+            protocol,
+            from_token,
+            unknown_fields,
             preserve_host,
             decompress_requests,
             compress_responses,
@@ -222,6 +233,9 @@ impl Fields {
         } = self;
 
         let options = [
+            RouteOption::new("protocol", protocol, &[Service, Grpc]),
+            RouteOption::new("from-token", from_token, &[Grpc]),
+            RouteOption::new("unknown-fields", unknown_fields, &[Grpc]),
             RouteOption::new("preserve-host", preserve_host, &[Service, Url]),
             RouteOption::new("decompress-requests", decompress_requests, &[Service, Url]),
             RouteOption::new(
@@ -272,7 +286,8 @@ impl Fields {
                 self.reply().map(Target::Reply)
             }
             _ => Err(invalid(
-                "either `service`, `services` or `url`, and `grpc` only with `service`; or else `folder`, `redirect` or `status`",
+                "either `service`, `services` or `url`, and `grpc` only with `service`; or else \
+                 `folder`, `redirect` or `status`",
             )),
         }
     }
@@ -327,7 +342,8 @@ impl Fields {
         match template.is_location(path) {
             true => Ok(Reply::Redirect(template, status)),
             false => Err(invalid(
-                "a percent-encoded `redirect` such as /new/{id} or https://example.com{path}, with no parameter in its host",
+                "a percent-encoded `redirect` such as /new/{id} or https://example.com{path}, \
+                 with no parameter in its host",
             )),
         }
     }
@@ -342,7 +358,8 @@ impl Fields {
         let Parsed(path) = &self.path;
         let mut check = RuleCheck::new(path, methods);
         if RESERVED_PATHS.contains(&path.as_str()) {
-            let message = "the gateway answers this path itself: choose another `path`, and set `rewrite` to this one";
+            let message = "the gateway answers this path itself: choose another `path`, and set \
+                `rewrite` to this one";
             check.warn("path", message);
         }
         if let Some(message) = rewrite.and_then(Rewrite::warning) {
@@ -353,7 +370,8 @@ impl Fields {
             .iter()
             .any(|(name, value)| is_unlikely_condition(name, value))
         {
-            let message = "this is a condition that requests must meet: to set a header, write `response-headers: { set: … }` or `request-headers: { set: … }`";
+            let message = "this is a condition that requests must meet: to set a header, write \
+                `response-headers: { set: … }` or `request-headers: { set: … }`";
             check.warn("headers", message);
         }
 
@@ -365,11 +383,28 @@ impl Fields {
                 .as_ref()
                 .is_some_and(HeaderFields::has_nginx_variable)
             {
-                let message = "a variable of nginx is sent as it is: headers of requests can have {client}, {host}, {scheme} and {path}";
+                let message = "a variable of nginx is sent as it is: headers of requests can have \
+                    {client}, {host}, {scheme} and {path}";
                 check.warn(key, message);
             }
         }
         check
+    }
+
+    fn protocol(&self) -> Option<Scheme> {
+        self.protocol.as_ref().map(|Parsed(protocol)| *protocol)
+    }
+
+    fn call_rules(&self) -> Option<Arc<CallRules>> {
+        let rules = CallRules {
+            claims: self.from_token.clone().unwrap_or_default(),
+            refuses_unknown_fields: matches!(
+                self.unknown_fields,
+                Some(Parsed(UnknownFields::Refuse))
+            ),
+            assumes_grpc: self.protocol() == Some(Scheme::Grpc),
+        };
+        (rules != CallRules::default()).then(|| Arc::new(rules))
     }
 
     fn forwarding(&self) -> Forwarding {
@@ -398,6 +433,8 @@ impl<'de> Deserialize<'de> for RouteSettings {
         fields.refuse_unused()?;
 
         let (forwarding, timeout) = (fields.forwarding(), fields.timeout()?);
+        let protocol = fields.protocol();
+        let call_rules = fields.call_rules();
         let base_path = fields.url.as_ref().map(|urls| urls.path.clone());
         let target = fields.take_target()?;
         let Parsed(path) = &fields.path;
@@ -457,6 +494,8 @@ impl<'de> Deserialize<'de> for RouteSettings {
                 cookies: fields.cookies,
             },
             target,
+            protocol,
+            call_rules,
             mirror: fields.mirror.map(|Parsed(mirror)| mirror),
             rewrite,
             base_path: base_path.unwrap_or_default(),

@@ -1,6 +1,7 @@
 //! The settings of routes. They are validated when they are read, so that an invalid document
 //! changes nothing.
 
+mod calls;
 mod conditions;
 mod fields;
 mod header_changes;

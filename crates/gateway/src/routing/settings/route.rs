@@ -1,13 +1,14 @@
 //! [`RouteSettings`]: the settings of one route.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use catena_middleware::{
     chain::RouteRules,
     gateway_request::ConfiguredRoute,
     path::{PathPattern, RuleCheck, Segment},
 };
-use catena_registry::ServiceName;
+use catena_registry::{Scheme, ServiceName};
+use catena_transcode::CallRules;
 use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::{
@@ -22,6 +23,10 @@ pub struct RouteSettings {
     pub(in crate::routing) conditions: Conditions,
     pub(in crate::routing) networks: Networks,
     pub(in crate::routing) target: Target,
+    /// The protocol that the instances speak, whatever they have registered.
+    pub(in crate::routing) protocol: Option<Scheme>,
+    /// `None` if the route adds nothing to its gRPC calls.
+    pub(in crate::routing) call_rules: Option<Arc<CallRules>>,
     pub(in crate::routing) request_headers: Option<HeaderChanges<Template>>,
     pub(super) response_headers: Option<HeaderChanges<HeaderValue>>,
     /// A service that gets a copy of each request.

@@ -159,7 +159,8 @@ impl<'de> Visitor<'de> for NameOrTable {
 /// A service in the registry, or servers outside of it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::routing) enum Address {
-    Service(ServiceName),
+    /// With the scheme that a route assumes for all instances.
+    Service(ServiceName, Option<Scheme>),
     Url(Servers),
 }
 

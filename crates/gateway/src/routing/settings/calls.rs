@@ -1,0 +1,61 @@
+//! The options of a route for its calls: `protocol`, `from-token` and `unknown-fields`.
+
+use std::collections::BTreeMap;
+
+use catena_registry::Scheme;
+use catena_util::de::invalid;
+use serde::{Deserialize, Deserializer};
+
+use super::parsed::FromText;
+
+/// The value of `unknown-fields`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum UnknownFields {
+    Ignore,
+    Refuse,
+}
+
+impl FromText for UnknownFields {
+    const EXPECTED: &'static str = "`refuse` or `ignore`";
+
+    fn from_text(text: &str) -> Option<Self> {
+        match text.to_ascii_lowercase().as_str() {
+            "ignore" => Some(Self::Ignore),
+            "refuse" => Some(Self::Refuse),
+            _ => None,
+        }
+    }
+}
+
+impl FromText for Scheme {
+    const EXPECTED: &'static str = "`http` or `grpc`";
+
+    fn from_text(text: &str) -> Option<Self> {
+        match text.to_ascii_lowercase().as_str() {
+            "http" => Some(Self::Http),
+            "grpc" => Some(Self::Grpc),
+            _ => None,
+        }
+    }
+}
+
+/// Reads `from-token`. An empty table is refused, because clients could then set every field.
+pub(super) fn claimed_fields<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Option<BTreeMap<String, String>>, D::Error> {
+    let fields = BTreeMap::deserialize(from)?;
+    if fields.is_empty() || !fields.iter().all(is_claimed_field) {
+        return Err(invalid(
+            "fields of the request with their claims, such as { user_id: sub }",
+        ));
+    }
+    Ok(Some(fields))
+}
+
+/// Whether this is an entry of `from-token`, such as `user_id: sub` or `owner.id: user.id`.
+fn is_claimed_field((field, claim): (&String, &String)) -> bool {
+    let is_name = |name: &str| {
+        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    };
+    field.split('.').all(is_name) && !claim.is_empty() && !claim.contains([' ', '{', '$'])
+}
