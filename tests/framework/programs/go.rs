@@ -128,18 +128,28 @@ pub fn grpc_gateway() -> Result<PathBuf, MissingProgram> {
 
 /// Returns the service in `docs/examples/go`, building it if necessary.
 pub fn go_example() -> Result<Tool, MissingProgram> {
+    go_example_program("greeter")
+}
+
+/// Returns the project in `docs/examples/go/todo`, building it if necessary.
+pub fn gin_example() -> Result<Tool, MissingProgram> {
+    go_example_program("todo")
+}
+
+fn go_example_program(name: &str) -> Result<Tool, MissingProgram> {
     let module = root().join("docs/examples/go");
     let built = pin(&module).and_then(|pin| {
         install_once("go-example", &pin, |dir| {
             let mut go = Command::new("go");
             go.current_dir(&module)
                 .args(["build", "-trimpath", "-buildvcs=false", "-o"])
-                .arg(dir.join("greeter"));
+                .arg(dir)
+                .args([".", "./todo"]);
             run_install_command(go, "go")
         })
     });
     let dir = built.map_err(|error| MissingProgram::new("the example in Go", error))?;
-    Ok(Tool::new(dir.join("greeter")))
+    Ok(Tool::new(dir.join(name)))
 }
 
 /// The checksums of a Go module's dependencies and all its sources, up to one folder deep.

@@ -10,6 +10,7 @@ mod cluster;
 mod console;
 mod fixture;
 mod gateway;
+mod gin_project;
 mod load;
 mod mesh;
 mod network;
@@ -92,6 +93,7 @@ fn main() -> ExitCode {
     chart::add(&mut suite);
     regions::add(&mut suite);
     own_services::add(&mut suite);
+    gin_project::add(&mut suite);
     orders::servers::add(&mut suite);
     observe::skywalking::add(&mut suite);
 
