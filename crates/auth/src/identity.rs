@@ -110,9 +110,13 @@ impl Identity {
     }
 
     /// A claim that is a string, an integer or a boolean, as text. A dot leads into an object, as in
-    /// `user.id`.
+    /// `user.id`. If the token lacks `iss` or `sub`, these are the issuer and the subject.
     pub fn claim(&self, name: &str) -> Option<String> {
-        self.claims().all.scalar(name)
+        self.claims().all.scalar(name).or_else(|| match name {
+            "iss" => Some(self.issuer().to_owned()),
+            "sub" => Some(self.subject().to_owned()),
+            _ => None,
+        })
     }
 
     /// What the token permits.

@@ -116,7 +116,8 @@ impl Key {
     }
 
     fn from_secret(id: String, secret: &[u8], may_be_short: bool) -> Result<Self, &'static str> {
-        let expected = "a secret of at least 32 bytes, such as `openssl rand -base64 32` prints";
+        let expected = "a secret of at least 32 bytes, such as `openssl rand -base64 32` prints, \
+            or `allow-short: true` for an application's secret";
         let bytes_min = if may_be_short { 1 } else { SECRET_BYTES_MIN };
         if secret.len() < bytes_min || secret.starts_with(b"-----BEGIN") {
             return Err(expected);

@@ -32,6 +32,10 @@ pub struct Requirement {
 #[derive(Clone, Copy, Debug)]
 pub struct BuiltInRoute;
 
+/// The extension of a request whose route reads the token, so that no public rule can open it.
+#[derive(Clone, Copy, Debug)]
+pub struct RouteReadsToken;
+
 /// The rules for one request.
 struct Rules<'a, B> {
     request: &'a Request<B>,
@@ -59,6 +63,10 @@ impl Requirement {
         own: &AccessRules,
         common: &AccessRules,
     ) -> Result<()> {
+        if request.extensions().get::<RouteReadsToken>().is_some() {
+            self.add(&[], &"`from-token` of the route");
+        }
+
         let rules = Rules {
             request,
             settings,

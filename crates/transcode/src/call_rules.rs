@@ -35,7 +35,8 @@ impl CallRules {
             let value = Identity::of(extensions)?.claim(claim);
             let value = value.filter(|value| !value.is_empty()).ok_or_else(|| {
                 let cause = format!(
-                    "the route needs the claim {claim}, as a string, an integer or a boolean"
+                    "the route needs the claim {claim}, as a non-empty string, an integer or a \
+                     boolean"
                 );
                 Error::of(&TOKEN_INVALID).with_source(cause)
             })?;

@@ -69,6 +69,7 @@ pub fn explain_access(
 ) -> Result<Requirement> {
     if let Some(route) = route {
         request.extensions_mut().insert(route.rules());
+        route.mark_token_use(request.extensions_mut());
     } else if built_in_method.is_some() {
         request.extensions_mut().insert(BuiltInRoute);
     }

@@ -227,6 +227,7 @@ impl Routing {
         }
         route.keep_encoding_if_needed(request);
 
+        route.settings.mark_token_use(request.extensions_mut());
         let rules = route.settings.rules();
         if !rules.is_forwarded {
             content::postpone(request);

@@ -171,7 +171,7 @@ async fn service_is_not_called_without_the_claim_or_the_field() {
     let valid = token(json!({"user_id": 7}));
     let gateway = start(json!({"from-token": {"user_id": "user_id"}})).await;
     for (path, token) in [
-        ("/open", valid.clone()),
+        ("/open", String::new()),
         ("/tasks", gateway.token(&["admin"]).await),
         ("/tasks", token(json!({"user_id": 7.5}))),
         (
@@ -185,6 +185,11 @@ async fn service_is_not_called_without_the_claim_or_the_field() {
             "{path} {token}"
         );
     }
+
+    assert_eq!(
+        post(&gateway, "/open", &valid, "{}").await.1["data"]["userId"],
+        "7"
+    );
 
     let gateway = start(json!({"from-token": {"usr_id": "user_id"}})).await;
     assert_eq!(post(&gateway, "/tasks", &valid, "{}").await.0, 500);

@@ -118,6 +118,16 @@ impl<'a, 'b> Encoder<'a, 'b> {
         }
     }
 
+    /// Adds a violation if a method that reads no body has got one with fields.
+    pub(super) fn refuse_body(&mut self, body: &[u8]) {
+        if !body
+            .iter()
+            .all(|byte| byte.is_ascii_whitespace() || b"{}".contains(byte))
+        {
+            self.violate("unknown", "必须为空", "must be empty");
+        }
+    }
+
     /// Returns the message, or fails with all violations.
     pub(super) fn finish(self) -> Result<Vec<u8>> {
         match self.violations.is_empty() {

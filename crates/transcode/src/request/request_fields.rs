@@ -94,6 +94,7 @@ impl RequestFields {
         let mut encoder = Encoder::new(types, &self.binding.mask_roots);
         encoder.refuses_unknown_fields = self.refuses_unknown_fields;
         match &self.binding.body {
+            BodyTarget::Nothing if self.refuses_unknown_fields => encoder.refuse_body(body),
             BodyTarget::Nothing => {}
             BodyTarget::Message => self.encode_body(None, body, &mut encoder)?,
             BodyTarget::Field(field) => self.encode_body(Some(field), body, &mut encoder)?,

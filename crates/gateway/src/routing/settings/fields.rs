@@ -142,6 +142,11 @@ impl Fields {
                 "`trust` only with a `url` that starts with https://",
             ));
         }
+        if self.grpc.is_none() && (self.from_token.is_some() || self.unknown_fields.is_some()) {
+            return Err(invalid(
+                "`from-token` and `unknown-fields` only with `grpc`",
+            ));
+        }
         if self.grpc.is_some() && self.protocol() == Some(Scheme::Http) {
             return Err(invalid("no `protocol: http` together with `grpc`"));
         }

@@ -56,6 +56,17 @@ impl RouteSettings {
         }
     }
 
+    /// Tells authentication if the route fills fields from the token.
+    pub(crate) fn mark_token_use(&self, extensions: &mut http::Extensions) {
+        if self
+            .call_rules
+            .as_ref()
+            .is_some_and(|rules| !rules.claims.is_empty())
+        {
+            extensions.insert(catena_app::auth::RouteReadsToken);
+        }
+    }
+
     /// The method that `grpc` names, as `package.Service/Method`.
     pub(crate) fn grpc_method(&self) -> Option<&str> {
         match &self.target {
