@@ -221,6 +221,21 @@ impl Registry {
         Prefixes::set(&*self.kv(), self.namespace(), prefix, true).await
     }
 
+    /// `SERVICE/ID` for each override whose text begins with `start`.
+    #[doc(hidden)]
+    pub async fn overrides_below(&self, start: &str) -> Result<Vec<String>> {
+        let all = format!("/registry-override/v1/{}/", self.namespace());
+        let found = self
+            .kv()
+            .range(request::get_prefix(format!("{all}{start}")))
+            .await?;
+        let names = found
+            .kvs
+            .iter()
+            .map(|kv| String::from_utf8_lossy(&kv.key()).replacen(&all, "", 1));
+        Ok(names.collect())
+    }
+
     /// Removes a prefix. Returns whether it had been added.
     pub async fn remove_prefix(&self, prefix: &str) -> Result<bool> {
         Prefixes::set(&*self.kv(), self.namespace(), prefix, false).await

@@ -177,7 +177,11 @@ impl Listing {
             .entry(instance.service.to_string())
             .or_default();
         service.instances.push(Instance {
-            status: instance.status,
+            status: if instance.enabled {
+                instance.status
+            } else {
+                Status::Draining
+            },
             machine: endpoint.host.clone(),
             stored: None,
         });

@@ -10,7 +10,8 @@ use crate::alerts::AlertKind;
 
 const START: &str = "read its log, and start it; if it was removed on purpose, run `catena ctl \
     alerts forget SERVICE`";
-const ASK_READYZ: &str = "`/readyz` of an instance says why it is not ready";
+const ASK_READYZ: &str =
+    "`/readyz` of an instance says why it is not ready; `catena ctl svc ls` shows overrides";
 const NEEDS_QUORUM: &str =
     "this check needs a quorum, and the right to read the registry and the keys of the collector";
 const GRANT_GATEWAYS: &str = "grant the right to read /config-listener/; for a collector, run \

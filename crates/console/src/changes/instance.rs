@@ -6,7 +6,7 @@ use catena_client::{
 };
 use catena_middleware::{Error, Result};
 use catena_registry::{
-    Instance, Override, Status, WEIGHT_MAX,
+    Endpoint, Instance, Override, Status, Ulid, WEIGHT_MAX,
     discover::OtherKey,
     layout::{StoredOverride, override_key},
 };
@@ -33,7 +33,7 @@ pub(super) async fn plan<'a>(
     let instance = instance.ok_or_else(|| not_found(&id))?;
     let object = format!("{}/{id}", instance.service);
 
-    let key = override_key(&console.store.registry_namespace()?, &instance.service, &id);
+    let key = key_in_effect(console, instance).await?;
     let stored = console.store.get(key.clone()).await?;
     let revision = stored.as_ref().map_or(0, |kv| kv.mod_revision);
     let before = stored.and_then(|kv| serde_json::from_slice(&kv.value).ok());
@@ -88,6 +88,21 @@ pub(super) async fn plan<'a>(
                 .ok_or_else(changed)
         }),
     })
+}
+
+/// The key of an instance's override. The command can also have named the instance by its address.
+async fn key_in_effect(console: &Console, instance: &Instance) -> Result<String> {
+    let namespace = console.store.registry_namespace()?;
+    let key = |name: &str| override_key(&namespace, &instance.service, name);
+
+    if instance.epoch == Ulid::NIL
+        && let Some(address) = instance.endpoints.first().map(Endpoint::address)
+        && console.store.get(key(&instance.id)).await?.is_none()
+        && console.store.get(key(&address)).await?.is_some()
+    {
+        return Ok(key(&address));
+    }
+    Ok(key(&instance.id))
 }
 
 fn next_override(

@@ -1,6 +1,6 @@
 //! The subcommands of `catena ctl svc`, and those that list and watch.
 
-use std::{collections::BTreeSet, pin::pin, sync::Arc};
+use std::{collections::BTreeSet, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use catena_app::module::{built_in, table};
@@ -38,7 +38,8 @@ pub(crate) enum Command {
     Override {
         /// The service
         service: String,
-        /// Id of the instance, as listed by `catena ctl svc ls SERVICE`
+        /// Id of the instance, as listed by `catena ctl svc ls SERVICE`; if it has registered itself,
+        /// also its HOST:PORT
         id: String,
         /// Whether callers may use the instance
         #[arg(long, value_name = "BOOL", value_parser = catena_text::boolean)]
@@ -95,10 +96,11 @@ pub(crate) async fn run(registry: &Registry, command: Command) -> Result<()> {
 async fn services(registry: &Registry) -> Result<()> {
     let listing = registry.listing().await?;
     let mut rows = vec![["SERVICE", "INSTANCES", "VERSIONS"].map(str::to_owned)];
-    let (mut has_versions, mut clashes) = (false, Vec::new());
+    let (mut has_versions, mut warnings) = (false, Vec::new());
     for service in &listing.services {
         let instances = registry.instances(service).await?.instances;
-        clashes.extend(clash(service, &instances));
+        warnings.extend(clash(service, &instances));
+        warnings.extend(local_address(service, &instances));
         let versions = instances.iter().map(|instance| instance.version.as_str());
         let versions: BTreeSet<_> = versions.filter(|version| !version.is_empty()).collect();
         has_versions |= !versions.is_empty();
@@ -115,7 +117,7 @@ async fn services(registry: &Registry) -> Result<()> {
     }
 
     crate::print(table(&rows).trim_end());
-    clashes.into_iter().for_each(crate::print_to_stderr);
+    warnings.into_iter().for_each(crate::print_to_stderr);
     warn_of(&listing.unreadable);
     if !listing.is_complete {
         crate::print_to_stderr(
@@ -139,7 +141,23 @@ async fn instances(registry: &Registry, service: &ServiceName) -> Result<()> {
     if let Some(clash) = clash(service, &instances) {
         crate::print_to_stderr(clash);
     }
+    local_address(service, &instances)
+        .into_iter()
+        .for_each(crate::print_to_stderr);
     warn_of(&registry.unreadable_keys(service).await?);
+
+    if instances.is_empty() {
+        let known = registry.service_names(Duration::ZERO).await?;
+        let others = known
+            .iter()
+            .filter(|name| *name != service)
+            .map(ServiceName::as_str);
+        if let Some(near) = catena_text::nearest(service.as_str(), "/", others) {
+            crate::print_to_stderr(format!(
+                "warning: {service} has no instance: did you mean {near}?"
+            ));
+        }
+    }
     Ok(())
 }
 
@@ -154,6 +172,23 @@ fn clash(service: &ServiceName, instances: &[Arc<Instance>]) -> Option<String> {
              reach both services; rename your service, or do not run the built-in one"
         )
     })
+}
+
+/// The warning for a program that has registered the address on which it listens, such as `:9000`.
+fn local_address(service: &ServiceName, instances: &[Arc<Instance>]) -> Option<String> {
+    let enabled = instances.iter().filter(|instance| instance.enabled);
+    let endpoint = enabled
+        .flat_map(|instance| &instance.endpoints)
+        .find(|endpoint| {
+            endpoint
+                .host
+                .parse()
+                .is_ok_and(|ip: IpAddr| ip.is_unspecified())
+        })?;
+    Some(format!(
+        "warning: {service} has registered {}, so each caller connects to its own machine",
+        endpoint.address()
+    ))
 }
 
 fn warn_of(unreadable: &[UnreadableKey]) {

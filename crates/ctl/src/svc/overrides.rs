@@ -21,11 +21,13 @@ pub(super) async fn set(
 ) -> Result<()> {
     ensure!(
         change != Override::default(),
-        "nothing to override: set --enabled, --weight or --status, or remove an override with --clear"
+        "nothing to override: set --enabled, --weight or --status, or remove an override with \
+         --clear"
     );
     let Some(before) = registry.stored_instance(service, id).await? else {
         anyhow::bail!(
-            "no instance {id:?} of {service:?} is registered; `catena ctl svc ls {service}` lists all instances"
+            "no instance {id:?} of {service:?} is registered; `catena ctl svc ls {service}` lists \
+             all instances"
         );
     };
 
@@ -45,6 +47,20 @@ pub(super) async fn set(
     if is_only_weight && !before.instance.is_callable() && after.instance.is_callable() {
         crate::print_to_stderr(
             "warning: this replaces the earlier override, so the instance takes calls again",
+        );
+    }
+    if !after.has_callable_instances {
+        crate::print_to_stderr(format!("warning: no instance of {service} takes calls now"));
+    }
+    if registry
+        .prefixes()
+        .await?
+        .iter()
+        .any(|prefix| service.as_str().starts_with(prefix))
+    {
+        crate::print_to_stderr(
+            "warning: if `catena ctl svc ls` has a shorter name for this service, its callers are \
+             not reached",
         );
     }
     for warning in unreached_callers(&after, change) {

@@ -55,6 +55,8 @@ pub struct StoredInstance {
     /// With its override.
     pub instance: Arc<Instance>,
     pub other_keys: Vec<OtherKey>,
+    /// Whether any instance of its service takes calls.
+    pub has_callable_instances: bool,
 }
 
 /// A key of an instance that clients of another framework read. These clients know no overrides.
@@ -160,12 +162,23 @@ impl Lister<'_> {
     ) -> Result<Option<StoredInstance>> {
         let mut table = self.table(service).await?;
         let instances = table.instances();
-        let Some(instance) = instances.iter().find(|instance| instance.id == id) else {
+        let with_id = instances.iter().find(|instance| instance.id == id);
+        let at_address = instances.iter().find(|instance| {
+            instance
+                .endpoints
+                .first()
+                .is_some_and(|first| first.address() == id)
+        });
+        let Some(instance) = with_id.or(at_address) else {
             return Ok(None);
         };
 
         let native_key = Layout::Native.key(self.namespace, instance, 0);
         let native = self.read(request::get(native_key)).await?;
+        if with_id.is_none() && !native.is_empty() {
+            // Only instances that have registered themselves can be named by their address.
+            return Ok(None);
+        }
         let own_lease = native
             .first()
             .map(|kv| kv.lease)
@@ -202,6 +215,7 @@ impl Lister<'_> {
 
         Ok(Some(StoredInstance {
             instance: instance.clone(),
+            has_callable_instances: instances.iter().any(|instance| instance.is_callable()),
             other_keys,
         }))
     }

@@ -288,12 +288,19 @@ impl ServiceTable {
         });
 
         let mut merged = merge(candidates.collect());
+        let by_address = self.overrides_by_address();
         for instance in &mut merged {
-            let key = (
-                Area::Overrides,
-                Bytes::copy_from_slice(instance.id.as_bytes()),
-            );
-            if let Some(RowContent::Override(over)) = self.rows.get(&key).map(|row| &row.content) {
+            let of_address = || {
+                let over = by_address.get(&instance.endpoints.first()?.address())?;
+                self.row(Area::Native, &instance.id)
+                    .is_none()
+                    .then_some(*over)
+            };
+            let over = match self.override_at(Area::Overrides, &instance.id) {
+                None if !by_address.is_empty() => of_address(),
+                own => own,
+            };
+            if let Some(over) = over {
                 over.apply(instance.to_mut());
             }
         }
@@ -321,6 +328,54 @@ impl ServiceTable {
             self.published = all;
         }
         self.published.clone()
+    }
+
+    /// The overrides of instances that have registered themselves. Such a program can have several
+    /// keys and new ids, so an override applies to its address, and can also be named after it.
+    fn overrides_by_address(&self) -> BTreeMap<String, &StoredOverride> {
+        let last_folder = self.service.as_str().rsplit('/').next().unwrap_or_default();
+        let foreign = self
+            .rows
+            .iter()
+            .filter(|((area, _), _)| *area != Area::Native);
+
+        let mut by_address = BTreeMap::new();
+        for instance in foreign.filter_map(|(_, row)| row.instance()) {
+            let Some(address) = instance.endpoints.first().map(Endpoint::address) else {
+                continue;
+            };
+            let names = [
+                (Area::Overrides, &instance.id),
+                (Area::Overrides, &address),
+                (Area::ShortNameOverrides, &instance.id),
+                // Under the short name, the id begins with the folder of the version.
+                (
+                    Area::ShortNameOverrides,
+                    &format!("{last_folder}/{}", instance.id),
+                ),
+                (Area::ShortNameOverrides, &address),
+            ];
+            // If a native instance has the same id, the override is meant for that instance.
+            let mut names = names
+                .into_iter()
+                .filter(|(_, id)| self.row(Area::Native, id).is_none());
+            if let Some(over) = names.find_map(|(area, id)| self.override_at(area, id)) {
+                by_address.insert(address.clone(), over);
+            }
+        }
+        by_address
+    }
+
+    fn override_at(&self, area: Area, id: &str) -> Option<&StoredOverride> {
+        match &self.row(area, id)?.content {
+            RowContent::Override(over) => Some(over),
+            _ => None,
+        }
+    }
+
+    fn row(&self, area: Area, id: &str) -> Option<&Row> {
+        self.rows
+            .get(&(area, Bytes::copy_from_slice(id.as_bytes())))
     }
 
     /// The state set by [`preload`](Self::preload), until the store has been read.
@@ -362,7 +417,7 @@ impl ServiceTable {
         let value = &kv.value;
         let rest = std::str::from_utf8(rest).unwrap_or_default();
         let content = match area {
-            Area::Overrides => serde_json::from_slice(value)
+            Area::Overrides | Area::ShortNameOverrides => serde_json::from_slice(value)
                 .map(RowContent::Override)
                 .map_err(Unreadable::from),
             Area::Settings => serde_json::from_slice(value)
@@ -488,6 +543,24 @@ mod tests {
 
         assert!(table.expire(Instant::now() + GRACE_PERIOD));
         assert!(ids(&mut table).is_empty());
+    }
+
+    #[tokio::test]
+    async fn override_applies_to_all_keys_of_an_address() {
+        for name in ["old", "h:1"] {
+            let mut table = table();
+            let all = vec![
+                plain("new", "h:1", 2),
+                plain("old", "h:1", 3),
+                plain("other", "h:2", 4),
+            ];
+            load(&mut table, all, History::Same, Instant::now());
+
+            let key = format!("/registry-override/v1/default/user/{name}");
+            table.apply(Area::Overrides, &put(&kv(&key, r#"{"enabled":false}"#, 5)));
+            let enabled = Vec::from_iter(table.instances().iter().map(|instance| instance.enabled));
+            assert_eq!(enabled, [false, false, true], "{name}");
+        }
     }
 
     #[test]

@@ -161,6 +161,8 @@ pub(crate) enum Area {
     Settings,
     /// Instances below one of the [`Prefixes`], by its index.
     Added(usize),
+    /// The overrides under the name that a prefix gives to the same instances.
+    ShortNameOverrides,
 }
 
 impl Area {
@@ -188,6 +190,12 @@ impl Area {
         for (index, prefix) in added.prefixes.iter().enumerate() {
             areas.insert(Self::Added(index), format!("{prefix}{service}/"));
         }
+        if let Some(Ok(short)) = added.service_in(service.as_str()).map(ServiceName::lenient) {
+            areas.insert(
+                Self::ShortNameOverrides,
+                settings::override_prefix(namespace, &short),
+            );
+        }
         areas
     }
 
@@ -199,7 +207,7 @@ impl Area {
             Self::Kratos => Some("/microservices/".to_owned()),
             Self::Plain => Some("/services/".to_owned()),
             Self::Settings => Some(format!("/registry-service/v1/{namespace}/")),
-            Self::Root | Self::Overrides | Self::Added(_) => None,
+            Self::Root | Self::Overrides | Self::Added(_) | Self::ShortNameOverrides => None,
         }
     }
 }
@@ -288,7 +296,7 @@ pub(crate) fn decode(
         Area::Root => foreign::read(Place::NamedFolder, service, rest, kv)?,
         Area::Plain => foreign::read(Place::Plain, service, rest, kv)?,
         Area::Added(_) => foreign::read(Place::AddedPrefix, service, rest, kv)?,
-        Area::Overrides | Area::Settings => None,
+        Area::ShortNameOverrides | Area::Overrides | Area::Settings => None,
     };
 
     if let Some(entry) = &mut entry {
@@ -323,7 +331,11 @@ fn is_of_nested_service(area: Area, service: &ServiceName, rest: &str, kv: &KeyV
             rest.has_usual_id() || foreign::is_registration(Place::Anywhere, kv) == Ok(true)
         }
         Area::Added(_) => !prefixes::is_part_of_service(rest.folder),
-        Area::Native | Area::Plain | Area::Overrides | Area::Settings => false,
+        Area::Native
+        | Area::Plain
+        | Area::ShortNameOverrides
+        | Area::Overrides
+        | Area::Settings => false,
     }
 }
 
@@ -338,9 +350,12 @@ pub(crate) fn service_of(area: Area, rest: &str, value: &[u8]) -> Result<Service
                 None => rest.rsplit_once('/').map_or("", |(name, _id)| name),
             }
         }
-        Area::Native | Area::Root | Area::Plain | Area::Overrides | Area::Added(_) => {
-            rest.split_once('/').map_or("", |(name, _id)| name)
-        }
+        Area::Native
+        | Area::Root
+        | Area::Plain
+        | Area::Overrides
+        | Area::Added(_)
+        | Area::ShortNameOverrides => rest.split_once('/').map_or("", |(name, _id)| name),
     };
 
     match name {

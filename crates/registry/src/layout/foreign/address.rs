@@ -24,8 +24,8 @@ impl Address {
         let endpoint = if has_scheme {
             kratos::endpoint(text)?
         } else if text.starts_with(':') {
-            // Go dials its own machine if the host is missing.
-            Endpoint::at(Scheme::Grpc, &format!("127.0.0.1{text}")).ok()?
+            // Go dials its own machine if the host is missing, as it does for this address.
+            Endpoint::at(Scheme::Grpc, &format!("0.0.0.0{text}")).ok()?
         } else {
             Endpoint::at(Scheme::Grpc, text).ok()?
         };

@@ -8,9 +8,20 @@ const CATENA_ROOTS: &str = "acme auth backup certificates chat config config-gra
     mesh nacos nacos-service observe order-chain regions registry registry-client \
     registry-override registry-service scaling users";
 
-/// Words in keys that have a lease and the address of their holder, but are no registrations.
+/// Words that mark a lock or an election, if they are the id or a folder above the last one.
+const LOCK_WORDS: [&str; 4] = ["election", "leader", "lock", "mutex"];
+
+/// Further words in keys that have a lease and an address, and are probably no registrations.
 const HOLDER_WORDS: [&str; 9] = [
-    "election", "leader", "lock", "master", "mutex", "online", "owner", "primary", "session",
+    "conn",
+    "dlock",
+    "master",
+    "online",
+    "owner",
+    "primary",
+    "ratelimit",
+    "session",
+    "skydns",
 ];
 
 /// How the ids begin that people give to instances.
@@ -86,16 +97,34 @@ impl<'a> Key<'a> {
             || INSTANCE_WORDS.iter().any(|word| self.id.starts_with(word))
     }
 
-    /// Whether the key stands for a lock, an election or a session.
-    pub(super) fn names_holder(self, lease: i64) -> bool {
-        // etcd's locks and elections end in the lease, in hexadecimal.
-        if lease != 0 && self.id == format!("{lease:x}") {
-            return true;
+    /// Whether the key is certainly a lock or an election. A service may be named `lock`.
+    pub(super) fn is_lock(self, lease: i64) -> bool {
+        let mut folders = self.folder.rsplit('/');
+        let last = folders.next().filter(|_| self.has_lock_id(lease));
+        folders
+            .chain(last)
+            .chain([self.id])
+            .any(|part| is_one_of(part, &LOCK_WORDS))
+    }
+
+    /// etcd's locks and elections end in the lease, in hexadecimal.
+    pub(super) fn has_lock_id(self, lease: i64) -> bool {
+        lease != 0 && self.id == format!("{lease:x}") && self.id != lease.to_string()
+    }
+
+    /// Whether a word of the key suggests a lock, a session or the like, also in camel case.
+    pub(super) fn mentions_holder(self) -> bool {
+        let mut spaced = String::new();
+        for c in format!("{}/{}", self.folder, self.id).chars() {
+            if c.is_ascii_uppercase() {
+                spaced.push(' ');
+            }
+            spaced.push(c);
         }
 
-        let key = format!("{}/{}", self.folder, self.id).to_ascii_lowercase();
-        key.split(|c: char| !c.is_ascii_alphabetic())
-            .any(|word| HOLDER_WORDS.contains(&word.trim_end_matches('s')))
+        let mut words = spaced.split(|c: char| !c.is_ascii_alphabetic());
+        !self.folder.ends_with(".rpc")
+            && words.any(|word| is_one_of(word, &LOCK_WORDS) || is_one_of(word, &HOLDER_WORDS))
     }
 
     pub(super) fn has_folder_named(self, name: &str) -> bool {
@@ -107,4 +136,12 @@ impl<'a> Key<'a> {
         let from_end = self.id.bytes().rev().filter(|byte| *byte != b'-');
         from_end.take_while(u8::is_ascii_hexdigit).count() >= UUID_DIGITS
     }
+}
+
+/// Ignores letter case, and the ending of a plural.
+fn is_one_of(word: &str, known: &[&str]) -> bool {
+    let word = word.to_ascii_lowercase();
+    known
+        .iter()
+        .any(|known| word == *known || word.strip_suffix('s') == Some(known))
 }

@@ -57,7 +57,9 @@ fn recognise(
     kv: &KeyValueView,
 ) -> Result<Option<(Candidate<'_>, Vec<Address>)>, Unreadable> {
     let key = Key::split(str::from_utf8(&kv.key).unwrap_or_default());
-    if key.is_of_catena() {
+    // In the folder of a service, its own resolver takes such a key for an instance too.
+    let is_election = key.has_lock_id(kv.lease) && place == Place::Anywhere;
+    if key.is_of_catena() || key.is_lock(kv.lease) || is_election {
         return Ok(None);
     }
     let is_expected = suggests_registration(place, key, kv.lease);
@@ -88,7 +90,7 @@ fn recognise(
 
 /// Whether the key alone is reason enough to report a value that cannot be read.
 fn suggests_registration(place: Place, key: Key<'_>, lease: i64) -> bool {
-    if key.names_holder(lease) {
+    if key.mentions_holder() {
         return false;
     }
 
@@ -116,17 +118,23 @@ impl Candidate<'_> {
         let Self { key, lease, value } = self;
         let has_lease = *lease != 0;
 
+        let is_doubtful = place == Place::Anywhere && key.mentions_holder();
+
         if value.addresses.is_empty() {
-            let is_about_a_server = !value.has_other_fields || !value.protocol.is_empty();
-            let is_address = address.is_unambiguous() || key.id.contains('@');
-            return has_lease && is_address && is_about_a_server && !key.names_holder(*lease);
+            let names_protocol = !value.protocol.is_empty() || key.id.contains('@');
+            let is_plausible = address.is_unambiguous() && !value.has_other_fields && !is_doubtful;
+            return has_lease && (names_protocol || is_plausible);
         }
 
         // People write these formats by hand too, without a lease.
         let is_bare_address = value.form == Form::Text && address.scheme.is_none();
         let is_standard = match place {
             Place::Plain => is_bare_address,
-            Place::NamedFolder => is_bare_address || value.form == Form::GrpcNaming,
+            // The folder may also have the service's settings, such as `stock/redis`.
+            Place::NamedFolder => {
+                value.form == Form::GrpcNaming
+                    || (is_bare_address && (key.has_usual_id() || key.names_instance_at(address)))
+            }
             Place::Anywhere | Place::AddedPrefix => false,
         };
         let ends_in_address = key.addresses().iter().any(|own| own.is_same(address));
@@ -138,7 +146,7 @@ impl Candidate<'_> {
             return true;
         }
 
-        if key.names_holder(*lease) {
+        if is_doubtful {
             return false;
         }
         if is_bare_address && key.has_generated_number() && address.is_unambiguous() {
@@ -165,7 +173,8 @@ impl Candidate<'_> {
         Unreadable::new(match self.value.form {
             Form::Settings | Form::Text => "the value is not an address of the form host:port",
             Form::GrpcNaming | Form::Json => {
-                "the value has no host:port in `addr`, `address` or `endpoints`, or in `host` and `port`"
+                "the value has no host:port in `addr`, `address` or `endpoints`, or in `host` and \
+                 `port`"
             }
         })
     }
@@ -178,6 +187,12 @@ impl Candidate<'_> {
         addresses: &[Address],
     ) -> Entry {
         let endpoints = self.endpoints(place, addresses);
+        // This is the default of Kitex and Hertz.
+        let default_weight = if self.key.folder.contains("/registry-etcd/") {
+            10
+        } else {
+            WEIGHT_DEFAULT
+        };
         let mut value = self.value;
         if !value.protocol.is_empty() && scheme(&value.protocol).is_none() {
             value
@@ -192,7 +207,7 @@ impl Candidate<'_> {
         };
         let instance = Instance {
             version: value.version,
-            weight: value.weight.unwrap_or(WEIGHT_DEFAULT).min(WEIGHT_MAX),
+            weight: value.weight.unwrap_or(default_weight).min(WEIGHT_MAX),
             enabled: !value.is_disabled,
             status: if value.is_unhealthy {
                 Status::Down

@@ -85,6 +85,23 @@ async fn ordinary_data_is_neither_listed_nor_reported() {
         ("carts/user:7", "3", LEASE),
         ("/scheduler/694d7a2b11c03f05", "10.0.0.1:80", LEASE),
         ("/scheduler/leader", r#"{"addr":"10.0.0.1:80"}"#, LEASE),
+        (
+            "/mailer/leader",
+            r#"{"name":"mailer","addr":"10.0.0.1:80"}"#,
+            LEASE,
+        ),
+        (
+            "/services/cron/election/694d7a2b11c03f05",
+            "10.0.0.1:80",
+            LEASE,
+        ),
+        ("/lock/job/10.0.0.1:80", "10.0.0.1:80", LEASE),
+        ("userSessions/7", "10.0.0.1:80", LEASE),
+        (
+            "/skydns/local/web/x1",
+            r#"{"host":"10.0.0.1","port":80,"ttl":60}"#,
+            LEASE,
+        ),
         ("locks/7", "10.0.0.1:80", LEASE),
         ("/shards/3", "10.0.0.1:80", LEASE),
         (
@@ -145,6 +162,53 @@ async fn running_process_follows_changes_of_the_prefixes() {
     assert_eq!(watcher.next().await.unwrap().added.len(), 1);
     registry.remove_prefix("/shop/").await.unwrap();
     assert_eq!(watcher.next().await.unwrap().removed.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_and_elections_in_the_folder_of_a_service_are_no_instances() {
+    for (key, lease) in [("stock/redis", 0), ("stock/leader", LEASE)] {
+        let registry = registry_with(key, "10.0.0.1:80", lease).await;
+        let found = registry.instances(&"stock".parse().unwrap()).await.unwrap();
+        assert!(found.instances.is_empty() && found.skipped == 0, "{key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn service_can_be_named_like_a_session_or_a_lock() {
+    for (key, value) in [
+        (
+            "/service/online/session/latest/10.0.0.3:9000",
+            r#"{"protocol":"http"}"#,
+        ),
+        ("/rpcx/Session/tcp@10.0.0.3:9000", ""),
+        ("session.rpc/1", "10.0.0.3:9000"),
+        ("/lock/10.0.0.3:9000", "10.0.0.3:9000"),
+    ] {
+        only_instance(
+            &registry_with(key, value, LEASE).await,
+            Key::split(key).folder,
+        )
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn override_of_the_short_name_reaches_the_long_name() {
+    let registry = registry_with("/shop/pay/v1/h:1", "h:1", LEASE).await;
+    registry.add_prefix("/shop").await.unwrap();
+    let short = "pay".parse().unwrap();
+    let long = ServiceName::lenient("/shop/pay/v1").unwrap();
+    let change = crate::Override {
+        enabled: Some(false),
+        ..Default::default()
+    };
+
+    for id in ["v1/h:1", "h:1"] {
+        registry.set_override(&short, id, change).await.unwrap();
+        let stored = registry.stored_instance(&long, "h:1").await.unwrap();
+        assert!(!stored.unwrap().instance.enabled, "{id}");
+        registry.clear_override(&short, id).await.unwrap();
+    }
 }
 
 proptest! {

@@ -7,16 +7,7 @@ use serde_json::{Map, Value as Json};
 use crate::layout::Unreadable;
 
 /// The names of the field with the address, by precedence.
-const ADDRESS_FIELDS: [&str; 8] = [
-    "addr",
-    "address",
-    "grpcaddr",
-    "httpaddr",
-    "endpoint",
-    "url",
-    "endpoints",
-    "addrs",
-];
+const ADDRESS_FIELDS: [&str; 6] = ["addr", "address", "endpoint", "url", "endpoints", "addrs"];
 
 /// Fields that registrations have, and that discovery does not need.
 const UNUSED_FIELDS: [&str; 6] = [
@@ -205,7 +196,20 @@ impl Fields {
             }
             Some(_) | None => address,
         };
-        addresses.into_iter().map(with_port).collect()
+
+        let mut all = Vec::new();
+        for scheme in ["grpc", "http"] {
+            let address = self.take_text(&[&format!("{scheme}addr"), &format!("{scheme}address")]);
+            all.extend(address.map(|address| {
+                if address.contains("://") {
+                    address
+                } else {
+                    format!("{scheme}://{address}")
+                }
+            }));
+        }
+        all.extend(addresses.into_iter().map(with_port));
+        all
     }
 }
 
