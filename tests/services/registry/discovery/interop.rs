@@ -41,8 +41,8 @@ pub(crate) struct InteropFixture {
 }
 
 /// Addresses that the other program registers.
-const FOREIGN_ADDRESS: &str = "10.9.9.9:7000";
-const NEW_FOREIGN_ADDRESS: &str = "10.9.9.9:7001";
+const FOREIGN_ADDRESS: &str = "127.9.9.9:7000";
+const NEW_FOREIGN_ADDRESS: &str = "127.9.9.9:7001";
 
 impl InteropFixture {
     fn layout(&self) -> Layout {
@@ -118,7 +118,7 @@ async fn other_libraries_discover_catena_registrations(interop: &InteropFixture)
 
     registration
         .update(|instance| {
-            instance.endpoints = vec!["grpc://10.0.0.77:50051".parse().expect("an endpoint")];
+            instance.endpoints = vec!["grpc://127.1.0.77:50051".parse().expect("an endpoint")];
             instance.weight = 7;
             instance.metadata.insert("k".to_owned(), "<v>".to_owned());
         })

@@ -48,15 +48,15 @@ async fn values_match_each_layout_exactly(fixture: &Fixture) -> Result<()> {
         (
             format!("/microservices/{name}/1"),
             format!(
-                r#"{{"id":"1","name":"{name}","version":"","metadata":null,"endpoints":["grpc://10.0.0.1:50051"]}}"#
+                r#"{{"id":"1","name":"{name}","version":"","metadata":null,"endpoints":["grpc://127.1.0.1:50051"]}}"#
             ),
         ),
         (
-            format!("{name}/10.0.0.1:50051"),
-            r#"{"Op":0,"Addr":"10.0.0.1:50051","Metadata":null}"#.to_owned(),
+            format!("{name}/127.1.0.1:50051"),
+            r#"{"Op":0,"Addr":"127.1.0.1:50051","Metadata":null}"#.to_owned(),
         ),
-        (format!("{name}/{lease}"), "10.0.0.1:50051".to_owned()),
-        (format!("/services/{name}/1"), "10.0.0.1:50051".to_owned()),
+        (format!("{name}/{lease}"), "127.1.0.1:50051".to_owned()),
+        (format!("/services/{name}/1"), "127.1.0.1:50051".to_owned()),
     ];
 
     for (key, value) in expected {
@@ -75,7 +75,7 @@ async fn each_layout_is_discovered(fixture: &Fixture) -> Result<()> {
         ensure!(
             endpoints
                 .iter()
-                .any(|endpoint| endpoint.to_string() == "grpc://10.0.0.1:50051")
+                .any(|endpoint| endpoint.to_string() == "grpc://127.1.0.1:50051")
         );
         registration.deregister().await?;
         wait_for_ids(&mut watcher, &[]).await?;
@@ -110,7 +110,7 @@ async fn instances_in_different_layouts_are_merged(fixture: &Fixture) -> Result<
         .collect();
 
     let expected: BTreeSet<_> = (1..=6)
-        .map(|number| format!("10.0.0.{number}:50051"))
+        .map(|number| format!("127.1.0.{number}:50051"))
         .collect();
     ensure!(
         addresses == expected && snapshot.instances.len() == 6,
@@ -251,7 +251,7 @@ async fn unreadable_values_are_skipped_and_counted(fixture: &Fixture) -> Result<
     for key in [
         fixture.native_key(1),
         format!("/microservices/{name}/1"),
-        format!("{name}/10.0.0.1:80"),
+        format!("{name}/127.1.0.1:80"),
         // This is ordinary data.
         format!("{name}/1"),
         format!("/services/{name}/1"),
@@ -276,7 +276,7 @@ async fn unreadable_values_are_skipped_and_counted(fixture: &Fixture) -> Result<
     let mut watcher = registry.watch(name).await?;
     next(&mut watcher).await?;
     fixture
-        .put(&format!("/services/{name}/1"), "10.0.0.9:80")
+        .put(&format!("/services/{name}/1"), "127.1.0.9:80")
         .await?;
 
     let change = next(&mut watcher).await?;

@@ -198,7 +198,7 @@ async fn other_instances_are_listed_but_keep_their_registration(fixture: &Fixtur
     let service = format!("serviceName={}", fixture.service);
     let host = &gateway.hosts(&service, 1).await?[0];
     ensure!(
-        host["ip"] == "10.0.0.7" && host["healthy"] == true,
+        host["ip"] == "127.1.0.7" && host["healthy"] == true,
         "{host}"
     );
     ensure!(
@@ -207,7 +207,7 @@ async fn other_instances_are_listed_but_keep_their_registration(fixture: &Fixtur
     );
 
     let written = fixture.get(&fixture.native_key(7)).await?;
-    let instance = format!("/instance?{service}&ip=10.0.0.7&port=50051");
+    let instance = format!("/instance?{service}&ip=127.1.0.7&port=50051");
     gateway
         .send(&format!("PUT {instance}&weight=2"), 200)
         .await?;

@@ -69,12 +69,12 @@ async fn override_outlives_the_registration(fixture: &Fixture) -> Result<()> {
 }
 
 async fn override_applies_in_every_layout(fixture: &Fixture) -> Result<()> {
-    let address = "10.9.9.9:80";
+    let address = "127.9.9.9:80";
     fixture
         .put(&format!("/services/{}/x", fixture.service), address)
         .await?;
     fixture
-        .put(&format!("{}/77", fixture.service), "10.9.9.8:80")
+        .put(&format!("{}/77", fixture.service), "127.9.9.8:80")
         .await?;
 
     let operator = fixture.registry()?;
