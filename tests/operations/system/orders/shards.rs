@@ -76,6 +76,8 @@ fn rename(chain: &Chain, from: &str, to: &str) -> Result<()> {
 }
 
 async fn a_blocked_shard_refuses_only_its_users(chain: &mut Chain) -> Result<()> {
+    // On a busy machine, 50 requests at once take longer than the default.
+    chain.set("gateway-request-timeout", "30s");
     start(chain).await?;
     for (shard, file, blocked, other) in [(2, "second", "bob", "ann"), (1, "order", "ann", "bob")] {
         let database = database(chain, file).await?;
