@@ -110,13 +110,13 @@ impl Identity {
     }
 
     /// A claim that is a string, an integer or a boolean, as text. A dot leads into an object, as in
-    /// `user.id`. If the token lacks `iss` or `sub`, these are the issuer and the subject.
+    /// `user.id`. `iss` and `sub` are the [`issuer`](Self::issuer) and the [`subject`](Self::subject).
     pub fn claim(&self, name: &str) -> Option<String> {
-        self.claims().all.scalar(name).or_else(|| match name {
+        match name {
             "iss" => Some(self.issuer().to_owned()),
             "sub" => Some(self.subject().to_owned()),
-            _ => None,
-        })
+            _ => self.claims().all.scalar(name),
+        }
     }
 
     /// What the token permits.

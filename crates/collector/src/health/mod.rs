@@ -37,4 +37,5 @@ pub use declared::{CheckSource, DeclaredChecks};
 pub use list::{list, lost_services, summary};
 pub use member::{Contact, MemberState};
 pub use progress::Progress;
+pub use roster::expect_service;
 pub use store::{Quorum, StoreHealth, StoreState};

@@ -35,6 +35,18 @@ use crate::{KEY_ROOT, directory::Directory};
 /// How soon a new service of another framework is noticed, if only a search of the store finds it.
 const SEARCH_AGE_MAX: Duration = Duration::from_secs(60);
 
+fn prefix(namespace: &str) -> String {
+    format!("/{KEY_ROOT}/v1/{namespace}/services/")
+}
+
+/// Adds a service to the roster, for collectors that cannot find it by themselves.
+pub async fn expect_service(kv: &dyn Kv, namespace: &str, name: &ServiceName) -> Result<()> {
+    let key = format!("{}{name}", prefix(namespace));
+    kv.put(request::put(key, "an unknown machine"))
+        .await
+        .map(drop)
+}
+
 /// The keys of the roster, of the registry and of the gateways.
 #[derive(Clone)]
 pub(crate) struct Roster {
@@ -52,7 +64,7 @@ impl Roster {
         let namespace = app.namespace();
         Self {
             kv: app.kv(),
-            prefix: format!("/{KEY_ROOT}/v1/{namespace}/services/"),
+            prefix: prefix(namespace),
             registry_prefix: format!("/registry/v1/{namespace}/"),
             gateway_prefix: format!("/config-listener/v1/{namespace}/{GATEWAY}/"),
             omitted_key: Offer::omitted_key(namespace),

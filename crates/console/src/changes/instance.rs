@@ -95,10 +95,14 @@ async fn key_in_effect(console: &Console, instance: &Instance) -> Result<String>
     let namespace = console.store.registry_namespace()?;
     let key = |name: &str| override_key(&namespace, &instance.service, name);
 
+    let revision = async |name: &str| -> Result<Option<i64>> {
+        let stored = console.store.get(key(name)).await?;
+        Ok(stored.map(|stored| stored.mod_revision))
+    };
+
     if instance.epoch == Ulid::NIL
         && let Some(address) = instance.endpoints.first().map(Endpoint::address)
-        && console.store.get(key(&instance.id)).await?.is_none()
-        && console.store.get(key(&address)).await?.is_some()
+        && revision(&address).await? > revision(&instance.id).await?
     {
         return Ok(key(&address));
     }

@@ -1,9 +1,11 @@
 //! The arguments of the command, its steps, and its output.
 
+use std::sync::Arc;
+
 use anyhow::{Context, Result, ensure};
 use catena_app::module::{Module, parse};
 use catena_client::{Kv, Remote, request};
-use catena_registry::{Layout, ServiceName};
+use catena_registry::{Discovery, Layout, Registry, RegistryOptions, ServiceName};
 
 use super::{
     rights::{AUTH_APPLICATION, GATEWAY, Rights, Service},
@@ -150,6 +152,9 @@ pub(crate) async fn run(
         users.grant_role(user, &role).await?;
         crate::print(&format!("role {role}: granted to user {user}"));
     }
+    if service.is_built_in("collector") && namespace == "default" {
+        expect_discovered(store, &service).await?;
+    }
     if command.auth_documents && has_private_key(store, namespace).await? {
         crate::print_to_stderr(format_args!(
             "warning: {user} can sign tokens, because a version of the documents of {AUTH_APPLICATION} has an unsealed \
@@ -160,6 +165,24 @@ pub(crate) async fn run(
         crate::print_to_stderr(
             "warning: the store does not check rights until you run `catena etcdctl auth enable`",
         );
+    }
+    Ok(())
+}
+
+/// A collector with this role cannot search the store, so it learns the names in `--discover` here.
+async fn expect_discovered(store: &Remote, collector: &Service) -> Result<()> {
+    for name in &collector.discovered {
+        catena_collector::health::expect_service(store, &collector.namespace, name).await?;
+    }
+
+    let registry = Registry::new(Arc::new(store.clone()), RegistryOptions::default())?;
+    let visible = registry.services().await?;
+    for name in registry.listing().await?.services {
+        if visible.iter().all(|known| known.name != name) && !collector.discovered.contains(&name) {
+            crate::print_to_stderr(format_args!(
+                "warning: the loss of {name} raises no alert unless you add --discover {name}"
+            ));
+        }
     }
     Ok(())
 }

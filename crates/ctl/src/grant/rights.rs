@@ -234,7 +234,7 @@ impl Service {
         modules.find(|module| module.registered_name() == name)
     }
 
-    fn is_built_in(&self, module: &str) -> bool {
+    pub(super) fn is_built_in(&self, module: &str) -> bool {
         self.built_in(self.name.as_str())
             .is_some_and(|found| found.name() == module)
     }

@@ -103,7 +103,7 @@ impl Grace {
         }
 
         table.drop_replaced_rows();
-        for (row, address) in table.spared_rows() {
+        for (row, address) in table.rows_in_grace() {
             if self.checked_rows.insert(row.clone()) {
                 self.port_checks.push(check_port(row, address).boxed());
             }
@@ -129,7 +129,7 @@ impl Grace {
             Finding::Port { row, is_open } => {
                 self.checked_rows.remove(&row);
                 if !is_open {
-                    table.drop_spared_row(&row);
+                    table.drop_row_in_grace(&row);
                 }
                 true
             }

@@ -19,6 +19,7 @@ mod followed_services;
 mod grace;
 mod listing;
 mod merge;
+mod overrides;
 mod read_area;
 mod recent_search;
 mod search;

@@ -5,7 +5,7 @@
 //! because it is most likely alive and about to register again:
 //!
 //! - the store was restored or wiped ([`History::Lost`]);
-//! - its lease has expired after an outage. Such a row is called spared; see [`grace`](super::grace).
+//! - its lease has expired after an outage. Such a row is in its grace period; see [`grace`](super::grace).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use super::{
     grace::GRACE_PERIOD,
     merge::{Candidate, merge},
+    overrides::Overrides,
 };
 use crate::{
     Endpoint, Instance, ServiceName, ServiceSettings,
@@ -37,7 +38,7 @@ pub(super) struct ServiceTable {
     prefixes: BTreeMap<Area, String>,
     retention: Duration,
     rows: BTreeMap<RowKey, Row>,
-    /// The leases that are not known to be renewed since an outage. Their rows are spared.
+    /// The leases that are not known to be renewed since an outage. Their rows get a grace period.
     pub(super) overdue_leases: BTreeSet<i64>,
     /// The instances as last published. Unchanged ones keep their `Arc`.
     published: Arc<[Arc<Instance>]>,
@@ -54,7 +55,7 @@ struct Row {
     /// Set if the store no longer has the key: the time at which the row is removed.
     retained_until: Option<Instant>,
     lease: i64,
-    is_spared: bool,
+    is_in_grace: bool,
 }
 
 #[derive(Debug)]
@@ -125,7 +126,7 @@ impl ServiceTable {
 
         for (key, mut row) in before {
             if history == History::Same && self.overdue_leases.contains(&row.lease) {
-                row.spare(now);
+                row.begin_grace(now);
             }
             let retained_until = match history {
                 History::Lost => row.retained_until.or(Some(now + self.retention)),
@@ -159,10 +160,10 @@ impl ServiceTable {
     }
 
     fn delete(&mut self, key: &RowKey) {
-        let is_spared = self.rows.get_mut(key).is_some_and(|row| {
-            self.overdue_leases.contains(&row.lease) && row.spare(Instant::now())
+        let is_in_grace = self.rows.get_mut(key).is_some_and(|row| {
+            self.overdue_leases.contains(&row.lease) && row.begin_grace(Instant::now())
         });
-        if !is_spared {
+        if !is_in_grace {
             self.rows.remove(key);
         }
     }
@@ -181,10 +182,10 @@ impl ServiceTable {
         &foreign - &own
     }
 
-    /// The spared rows, each with the address of its instance.
-    pub(super) fn spared_rows(&self) -> Vec<(RowKey, String)> {
-        let spared = self.rows.iter().filter(|(_, row)| row.is_spared);
-        spared
+    /// The rows in a grace period, each with the address of its instance.
+    pub(super) fn rows_in_grace(&self) -> Vec<(RowKey, String)> {
+        let in_grace = self.rows.iter().filter(|(_, row)| row.is_in_grace);
+        in_grace
             .filter_map(|(key, row)| {
                 Some((key.clone(), row.instance()?.endpoints.first()?.address()))
             })
@@ -192,17 +193,17 @@ impl ServiceTable {
     }
 
     /// Removes a row, unless its instance has registered again.
-    pub(super) fn drop_spared_row(&mut self, key: &RowKey) {
-        if self.rows.get(key).is_some_and(|row| row.is_spared) {
+    pub(super) fn drop_row_in_grace(&mut self, key: &RowKey) {
+        if self.rows.get(key).is_some_and(|row| row.is_in_grace) {
             self.rows.remove(key);
         }
     }
 
-    /// Removes the spared rows whose instances have registered again under another key. They would
+    /// Removes the rows in a grace period whose instances have registered again under another key. They would
     /// otherwise return when that key is deleted.
     pub(super) fn drop_replaced_rows(&mut self) {
-        let spared = self.spared_rows();
-        if spared.is_empty() {
+        let in_grace = self.rows_in_grace();
+        if in_grace.is_empty() {
             return;
         }
 
@@ -214,7 +215,7 @@ impl ServiceTable {
             .filter_map(Row::instance)
             .flat_map(|instance| instance.endpoints.iter().map(Endpoint::address))
             .collect();
-        for (key, address) in spared {
+        for (key, address) in in_grace {
             if addresses.contains(&address) {
                 self.rows.remove(&key);
             }
@@ -288,19 +289,9 @@ impl ServiceTable {
         });
 
         let mut merged = merge(candidates.collect());
-        let by_address = self.overrides_by_address();
+        let overrides = self.overrides();
         for instance in &mut merged {
-            let of_address = || {
-                let over = by_address.get(&instance.endpoints.first()?.address())?;
-                self.row(Area::Native, &instance.id)
-                    .is_none()
-                    .then_some(*over)
-            };
-            let over = match self.override_at(Area::Overrides, &instance.id) {
-                None if !by_address.is_empty() => of_address(),
-                own => own,
-            };
-            if let Some(over) = over {
+            if let Some(over) = overrides.of(instance) {
                 over.apply(instance.to_mut());
             }
         }
@@ -330,52 +321,28 @@ impl ServiceTable {
         self.published.clone()
     }
 
-    /// The overrides of instances that have registered themselves. Such a program can have several
-    /// keys and new ids, so an override applies to its address, and can also be named after it.
-    fn overrides_by_address(&self) -> BTreeMap<String, &StoredOverride> {
-        let last_folder = self.service.as_str().rsplit('/').next().unwrap_or_default();
-        let foreign = self
-            .rows
-            .iter()
-            .filter(|((area, _), _)| *area != Area::Native);
-
-        let mut by_address = BTreeMap::new();
-        for instance in foreign.filter_map(|(_, row)| row.instance()) {
-            let Some(address) = instance.endpoints.first().map(Endpoint::address) else {
-                continue;
-            };
-            let names = [
-                (Area::Overrides, &instance.id),
-                (Area::Overrides, &address),
-                (Area::ShortNameOverrides, &instance.id),
-                // Under the short name, the id begins with the folder of the version.
-                (
-                    Area::ShortNameOverrides,
-                    &format!("{last_folder}/{}", instance.id),
-                ),
-                (Area::ShortNameOverrides, &address),
-            ];
-            // If a native instance has the same id, the override is meant for that instance.
-            let mut names = names
-                .into_iter()
-                .filter(|(_, id)| self.row(Area::Native, id).is_none());
-            if let Some(over) = names.find_map(|(area, id)| self.override_at(area, id)) {
-                by_address.insert(address.clone(), over);
+    fn overrides(&self) -> Overrides<'_> {
+        let mut overrides = Overrides::default();
+        for ((area, name), row) in &self.rows {
+            if let RowContent::Override(over) = &row.content {
+                overrides.add(*area, name, (row.revision, over));
             }
         }
-        by_address
-    }
-
-    fn override_at(&self, area: Area, id: &str) -> Option<&StoredOverride> {
-        match &self.row(area, id)?.content {
-            RowContent::Override(over) => Some(over),
-            _ => None,
+        if overrides.is_empty() {
+            return overrides;
         }
-    }
 
-    fn row(&self, area: Area, id: &str) -> Option<&Row> {
-        self.rows
-            .get(&(area, Bytes::copy_from_slice(id.as_bytes())))
+        let (native, foreign): (Vec<_>, Vec<_>) = self
+            .rows
+            .iter()
+            .partition(|((area, _), _)| *area == Area::Native);
+        for ((_, id), _) in native {
+            overrides.add_native_id(id);
+        }
+        for instance in foreign.iter().filter_map(|(_, row)| row.instance()) {
+            overrides.add_foreign(instance);
+        }
+        overrides
     }
 
     /// The state set by [`preload`](Self::preload), until the store has been read.
@@ -406,7 +373,7 @@ impl ServiceTable {
         let row = Row {
             content: self.read(&row_key, &kv),
             lease: kv.lease,
-            is_spared: false,
+            is_in_grace: false,
             revision: kv.mod_revision,
             retained_until: None,
         };
@@ -448,12 +415,12 @@ impl Row {
     }
 
     /// Retains the row if it has an instance, and returns whether it has.
-    fn spare(&mut self, now: Instant) -> bool {
-        self.is_spared = self.instance().is_some();
-        if self.is_spared {
+    fn begin_grace(&mut self, now: Instant) -> bool {
+        self.is_in_grace = self.instance().is_some();
+        if self.is_in_grace {
             self.retained_until.get_or_insert(now + GRACE_PERIOD);
         }
-        self.is_spared
+        self.is_in_grace
     }
 
     fn is_readable(&self) -> bool {
@@ -517,7 +484,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn instance_with_an_overdue_lease_is_spared_until_it_is_replaced_or_the_grace_ends() {
+    async fn instance_with_an_overdue_lease_is_kept_until_it_is_replaced_or_the_grace_ends() {
         let mut table = table();
         let leased = |id, address, lease| KeyValueView {
             lease,
@@ -546,7 +513,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn override_applies_to_all_keys_of_an_address() {
+    async fn latest_override_applies_to_all_keys_of_an_address() {
         for name in ["old", "h:1"] {
             let mut table = table();
             let all = vec![
@@ -556,6 +523,12 @@ mod tests {
             ];
             load(&mut table, all, History::Same, Instant::now());
 
+            let earlier = kv(
+                "/registry-override/v1/default/user/new",
+                r#"{"weight":7}"#,
+                4,
+            );
+            table.apply(Area::Overrides, &put(&earlier));
             let key = format!("/registry-override/v1/default/user/{name}");
             table.apply(Area::Overrides, &put(&kv(&key, r#"{"enabled":false}"#, 5)));
             let enabled = Vec::from_iter(table.instances().iter().map(|instance| instance.enabled));

@@ -99,7 +99,10 @@ impl<'a> Key<'a> {
 
     /// Whether the key is certainly a lock or an election. A service may be named `lock`.
     pub(super) fn is_lock(self, lease: i64) -> bool {
-        let mut folders = self.folder.rsplit('/');
+        let mut folders = self
+            .folder
+            .rsplit('/')
+            .skip_while(|folder| is_version(folder));
         let last = folders.next().filter(|_| self.has_lock_id(lease));
         folders
             .chain(last)
@@ -136,6 +139,11 @@ impl<'a> Key<'a> {
         let from_end = self.id.bytes().rev().filter(|byte| *byte != b'-');
         from_end.take_while(u8::is_ascii_hexdigit).count() >= UUID_DIGITS
     }
+}
+
+fn is_version(folder: &str) -> bool {
+    let number = folder.strip_prefix('v').unwrap_or_default();
+    number.starts_with(|c: char| c.is_ascii_digit())
 }
 
 /// Ignores letter case, and the ending of a plural.

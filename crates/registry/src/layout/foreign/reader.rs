@@ -43,13 +43,18 @@ pub(crate) fn read(
     id: &str,
     kv: &KeyValueView,
 ) -> Result<Option<Entry>, Unreadable> {
+    // Somebody has asked for this name, so its own folders do not make the key a lock.
+    if Key::split(id).is_lock(kv.lease) {
+        return Ok(None);
+    }
     let found = recognise(place, kv)?;
     Ok(found.map(|(candidate, addresses)| candidate.into_entry(place, service, id, &addresses)))
 }
 
 /// Like [`read`], for a caller that does not need the instance.
 pub(crate) fn is_registration(place: Place, kv: &KeyValueView) -> Result<bool, Unreadable> {
-    Ok(recognise(place, kv)?.is_some())
+    let key = Key::split(str::from_utf8(&kv.key).unwrap_or_default());
+    Ok(!key.is_lock(kv.lease) && recognise(place, kv)?.is_some())
 }
 
 fn recognise(
@@ -59,7 +64,7 @@ fn recognise(
     let key = Key::split(str::from_utf8(&kv.key).unwrap_or_default());
     // In the folder of a service, its own resolver takes such a key for an instance too.
     let is_election = key.has_lock_id(kv.lease) && place == Place::Anywhere;
-    if key.is_of_catena() || key.is_lock(kv.lease) || is_election {
+    if key.is_of_catena() || is_election {
         return Ok(None);
     }
     let is_expected = suggests_registration(place, key, kv.lease);

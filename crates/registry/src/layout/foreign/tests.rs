@@ -183,12 +183,23 @@ async fn service_can_be_named_like_a_session_or_a_lock() {
         ("/rpcx/Session/tcp@10.0.0.3:9000", ""),
         ("session.rpc/1", "10.0.0.3:9000"),
         ("/lock/10.0.0.3:9000", "10.0.0.3:9000"),
+        ("/lock/v1/10.0.0.3:9000", "10.0.0.3:9000"),
     ] {
         only_instance(
             &registry_with(key, value, LEASE).await,
             Key::split(key).folder,
         )
         .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_part_after_a_requested_name_can_mark_a_lock() {
+    let name = ServiceName::lenient("election/vote").unwrap();
+    for (id, instances) in [("h:1", 1), ("leader", 0), ("locks/a/h:1", 0)] {
+        let registry = registry_with(&format!("{name}/{id}"), "h:1", LEASE).await;
+        let found = registry.instances(&name).await.unwrap().instances;
+        assert_eq!(found.len(), instances, "{id}");
     }
 }
 
