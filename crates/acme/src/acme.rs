@@ -91,7 +91,7 @@ impl Acme {
             trust,
             ..WebOptions::default()
         };
-        let web = WebClient::with_options(&url, web_options)
+        let web = WebClient::external_with_options(&url, web_options)
             .map_err(|error| Error::HttpClient(error.into()))?;
         let records = Records::new(kv, namespace, &directory, keyring)?;
 

@@ -6,17 +6,13 @@ use bytes::Bytes;
 use catena_tls::Trust;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::{
-    client::legacy::{Client, ResponseFuture},
-    rt::TokioExecutor,
-};
+use http_body_util::{BodyExt, Limited};
 use tokio::time::timeout;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use crate::{
     Error,
-    connector::{Connector, connector},
+    transport::{Proxy, Sent, Transport},
 };
 
 /// How long an unused body is read, so that its connection can be reused.
@@ -26,7 +22,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// Clones share their connections.
 #[derive(Clone, Debug)]
 pub struct WebClient {
-    client: Client<Connector, Full<Bytes>>,
+    transport: Arc<Transport>,
     body_bytes_max: usize,
 }
 
@@ -69,9 +65,14 @@ impl WebClient {
 
     /// Like [`new`](Self::new). It blocks only if it needs the authorities of the system.
     pub fn with_options(url: &Uri, options: WebOptions) -> Result<Self, Error> {
-        let connector = connector(url, &options)?;
+        Self::with_proxy(url, options, None)
+    }
+
+    /// Like [`with_options`](Self::with_options), with a proxy for the case that no direct connection
+    /// can be opened.
+    pub fn with_proxy(url: &Uri, options: WebOptions, proxy: Option<Proxy>) -> Result<Self, Error> {
         Ok(Self {
-            client: Client::builder(TokioExecutor::new()).build(connector),
+            transport: Arc::new(Transport::new(url, &options, proxy)?),
             body_bytes_max: options.body_bytes_max,
         })
     }
@@ -92,7 +93,7 @@ impl WebClient {
         let bytes_max = self.body_bytes_max;
 
         Box::pin(async move {
-            let response = response.await.map_err(Error::of_request)?;
+            let response = response.await?;
             let (head, body) = response.into_parts();
             let body = Limited::new(body, bytes_max).collect().await;
             let body = body.map_err(Error::of_body)?;
@@ -127,7 +128,7 @@ impl WebClient {
         let bytes_max = self.body_bytes_max;
 
         Box::pin(async move {
-            let response = response.await.map_err(Error::of_request)?;
+            let response = response.await?;
             let (head, mut stream) = response.into_parts();
 
             let mut body = PartialBody::default();
@@ -144,14 +145,16 @@ impl WebClient {
         })
     }
 
-    fn request(&self, mut request: Request<Bytes>) -> ResponseFuture {
+    fn request(&self, mut request: Request<Bytes>) -> BoxFuture<'static, Sent> {
         // Some firewalls refuse requests without a user agent.
         let agent = HeaderValue::from_static("catena");
         request
             .headers_mut()
             .entry(header::USER_AGENT)
             .or_insert(agent);
-        self.client.request(request.map(Full::new))
+
+        let transport = self.transport.clone();
+        Box::pin(async move { transport.send(request).await })
     }
 }
 

@@ -1,5 +1,4 @@
-//! Opens the connections of every client. They go directly to the host of the URL; support for a
-//! proxy belongs here, between TCP and TLS.
+//! Opens the connections of every client.
 
 use std::sync::Arc;
 
@@ -15,11 +14,22 @@ pub(crate) type Connector = HttpsConnector<HttpConnector>;
 
 /// A connector for URLs with the scheme of `url`.
 pub(crate) fn connector(url: &Uri, options: &WebOptions) -> Result<Connector, Error> {
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    with_tls(tcp, url, options)
+}
+
+/// Adds TLS to the connections of `inner`, if their URL asks for it.
+pub(crate) fn with_tls<C>(
+    inner: C,
+    url: &Uri,
+    options: &WebOptions,
+) -> Result<HttpsConnector<C>, Error> {
     let connector = HttpsConnectorBuilder::new()
         .with_tls_config(tls_config(url, options)?)
         .https_or_http()
         .enable_http1()
-        .build();
+        .wrap_connector(inner);
     Ok(connector)
 }
 

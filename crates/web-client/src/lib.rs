@@ -8,7 +8,9 @@ mod client;
 mod connector;
 mod error;
 mod retries;
+mod transport;
 
 pub use client::{PartialBody, WebClient, WebOptions};
 pub use error::Error;
 pub use retries::Retries;
+pub use transport::Proxy;

@@ -20,7 +20,7 @@ pub(super) async fn download(url: &Uri) -> Result<Vec<u8>, BoxError> {
             .body(Bytes::new())?;
 
         let target = url.clone();
-        let client = spawn_blocking(move || WebClient::new(&target)).await??;
+        let client = spawn_blocking(move || WebClient::external(&target)).await??;
         let response = client.send(request).await;
         let response = response.map_err(|cause| format!("{url}: {cause}"))?;
         let status = response.status();

@@ -106,7 +106,7 @@ impl Receiver {
     ) -> Result<Self, String> {
         let url_hash = url_hash(url);
         let url = web_url(url)?;
-        let client = WebClient::new(&url)?;
+        let client = WebClient::external(&url)?;
         Ok(Self {
             database,
             url_hash,

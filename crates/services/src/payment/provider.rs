@@ -67,7 +67,7 @@ impl Provider {
         token: Option<String>,
         tracer: Tracer,
     ) -> Result<Self, String> {
-        let client = WebClient::new(&web_url(url)?)?;
+        let client = WebClient::external(&web_url(url)?)?;
         let url = url.trim_end_matches('/').to_owned();
         Ok(Self {
             database,

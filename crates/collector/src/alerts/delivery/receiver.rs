@@ -81,7 +81,7 @@ impl Receiver {
         keys: Option<WebhookKeys>,
         repeat_interval: Duration,
     ) -> Result<Self, String> {
-        let client = WebClient::new(&url.parse().map_err(|_| "expected a URL")?)?;
+        let client = WebClient::external(&url.parse().map_err(|_| "expected a URL")?)?;
         let status = ReceiverStatus {
             name: format!("{name} {}", without_path(url)),
             error: None,

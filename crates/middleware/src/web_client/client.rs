@@ -1,12 +1,13 @@
-//! The client of [`catena_web_client`] with its errors as messages. New code uses that crate.
+//! [`WebClient`].
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use catena_web_client::{Error, WebClient as Inner};
-pub use catena_web_client::{PartialBody, Retries, WebOptions};
+use catena_web_client::{Error, PartialBody, WebClient as Inner, WebOptions};
 use futures_util::{TryFutureExt, future::BoxFuture};
 use http::{Request, Response, StatusCode, Uri};
+
+use super::proxy;
 
 type Call<T, E = String> = BoxFuture<'static, Result<T, E>>;
 
@@ -23,6 +24,18 @@ impl WebClient {
     /// See [`Inner::with_options`].
     pub fn with_options(url: &Uri, options: WebOptions) -> Result<Self, String> {
         Inner::with_options(url, options)
+            .map(Self)
+            .map_err(|error| error.to_string())
+    }
+
+    /// A client for a server outside the cluster, which may be reachable only through `HTTPS_PROXY`.
+    pub fn external(url: &Uri) -> Result<Self, String> {
+        Self::external_with_options(url, WebOptions::default())
+    }
+
+    /// Like [`external`](Self::external).
+    pub fn external_with_options(url: &Uri, options: WebOptions) -> Result<Self, String> {
+        Inner::with_proxy(url, options, proxy::from_environment(url))
             .map(Self)
             .map_err(|error| error.to_string())
     }
