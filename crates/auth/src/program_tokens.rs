@@ -11,10 +11,12 @@ use catena_middleware::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    TOKEN_INVALID,
+    AuthSettings, TOKEN_INVALID,
     clock::now,
     reasons::store_error,
-    revocation::{self, ATTEMPTS_MAX, RevocationId, SubjectRevocation, contention},
+    revocation::{
+        self, ATTEMPTS_MAX, RevocationId, SubjectRevocation, TokenGenerations, contention,
+    },
     token::{Claims, LEEWAY_SECS},
 };
 
@@ -32,6 +34,8 @@ pub struct ProgramToken {
     pub issued_ms: u64,
     /// When it expires, in seconds since 1970.
     pub expires: i64,
+    /// 0.5.0 writes none.
+    generations: Option<TokenGenerations>,
 }
 
 impl ProgramToken {
@@ -66,11 +70,38 @@ impl ProgramTokens {
         }
     }
 
+    /// Signs a token that exactly the later revocations apply to, whatever the clocks say.
+    pub async fn sign(
+        &self,
+        settings: &AuthSettings,
+        subject: &str,
+        scopes: &[String],
+        ttl: Duration,
+    ) -> Result<String> {
+        let stored = |id: RevocationId| id.stored_generation(&*self.kv, &self.revocations);
+        let generations = TokenGenerations {
+            account: stored(RevocationId::of_account(subject))
+                .await
+                .map_err(store_error)?,
+            subject: stored(RevocationId::of_subject(subject))
+                .await
+                .map_err(store_error)?,
+        };
+        settings.sign_for_login(subject, scopes, ttl, None, Some(generations))
+    }
+
+    /// The claim `sub` of a token, whose signature is not checked.
+    pub fn subject_of(token: &str) -> Option<String> {
+        Claims::unverified(token)?.sub()
+    }
+
     /// Adds a token that was signed for this subject and these scopes.
     pub async fn add(&self, token: &str, subject: &str, scopes: &[String]) -> Result<()> {
         let claims = Claims::unverified(token).ok_or_else(|| Error::of(&TOKEN_INVALID))?;
+        let issued_ms = claims.issued_ms().unwrap_or_default();
         let token = ProgramToken {
-            issued_ms: claims.issued_ms().unwrap_or_default(),
+            issued_ms,
+            generations: Some(claims.generations_or(TokenGenerations::at(issued_ms))),
             id: claims.jti.unwrap_or_default(),
             issuer: claims.iss,
             subject: subject.to_owned(),
@@ -108,14 +139,11 @@ impl ProgramTokens {
     }
 
     async fn is_revoked(&self, token: &ProgramToken) -> Result<bool> {
-        for id in [
-            token.revocation_id(),
-            RevocationId::of_subject(&token.subject),
-            RevocationId::of_account(&token.subject),
-        ] {
-            let found = id
-                .at(token.issued_ms)
-                .is_revoked(&*self.kv, &self.revocations);
+        let by_time = TokenGenerations::at(token.issued_ms);
+        let [account, subject] = token.generations.unwrap_or(by_time).stamps(&token.subject);
+
+        for stamp in [token.revocation_id().at(0), account, subject] {
+            let found = stamp.is_revoked(&*self.kv, &self.revocations);
             if found.await.map_err(store_error)? {
                 return Ok(true);
             }

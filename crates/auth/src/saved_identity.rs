@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Authenticator, Identity, SCOPE_MISSING, TOKEN_INVALID,
-    revocation::{RevocableToken, RevocationId, Stamp},
+    revocation::{RevocableToken, RevocationId, Stamp, TokenGenerations},
 };
 
 /// An identity in a form that can be stored. It contains no token: when the request runs, the
@@ -58,9 +58,14 @@ impl Authenticator {
     ) -> Result<(Identity, HeaderValue)> {
         let settings = self.settings()?;
         self.check(saved).await?;
-        let generation = saved.subject_stamps.map(|[account, _]| account.generation);
+        let generations = saved
+            .subject_stamps
+            .map(|[account, subject]| TokenGenerations {
+                account: account.generation,
+                subject: subject.generation,
+            });
         let token =
-            settings.sign_for_login(&saved.subject, &saved.scopes, ttl, None, generation)?;
+            settings.sign_for_login(&saved.subject, &saved.scopes, ttl, None, generations)?;
         let identity = self.verify(&token).await?;
         if identity.issuer() != saved.issuer {
             // The new token has another issuer, for which the same name can mean another person.

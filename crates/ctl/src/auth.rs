@@ -211,7 +211,12 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
             ensure!(ttl.as_secs() > 0, "--ttl must be at least 1s");
             let settings = source.read(kv.clone(), namespace).await?;
             let scopes = split_scopes(&scopes);
-            let token = settings.sign(&subject, &scopes, ttl).map_err(with_causes)?;
+            let signed = tokens.sign(&settings, &subject, &scopes, ttl);
+            let token = match timeout(LISTING_TIMEOUT / 2, signed).await {
+                Ok(Ok(token)) => token,
+                // Tokens are also signed before the store runs.
+                _ => settings.sign(&subject, &scopes, ttl).map_err(with_causes)?,
+            };
             if add_to_list(&tokens, &token, &subject, &scopes).await {
                 audit::report_done(&*kv, "ctl-auth-token", &subject, &scopes.join(" ")).await;
             }
@@ -233,6 +238,8 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
             let token = read_secret("token", TOKEN_BYTES_MAX)?;
             let revoked = auth::revoke(&*kv, namespace, &token).await;
             revoked.map_err(with_causes)?;
+            let subject = ProgramTokens::subject_of(&token).unwrap_or_default();
+            audit::report_done(&*kv, "ctl-auth-revoke", &subject, "one token").await;
             crate::print("the token is revoked");
         }
     }

@@ -13,6 +13,7 @@ use catena_app::auth::{AUTH_NOT_READY, Accounts, Authenticator, ProgramTokens, T
 use catena_client::{Remote, request};
 use framework::{Cluster, Setup, Target, wait_until};
 use futures_util::FutureExt;
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use ring::hmac;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -80,6 +81,81 @@ async fn earlier_tokens_end_in_all_processes() {
         assert!(running.restore(&job, STEP_TIMEOUT).await.is_err(), "{name}");
         assert!(running.refresh(&session.refresh).await.is_err(), "{name}");
     }
+}
+
+/// Y3. Each revocation is rewritten as if its command had a clock that is years behind or ahead.
+#[tokio::test]
+async fn exactly_the_tokens_after_the_last_revocation_work_whatever_the_clocks_say() {
+    let gateway = TestGateway::with_authentication().await;
+    let settings = gateway.set_access(json!([]));
+    let kv = gateway.app.kv();
+    let programs = ProgramTokens::new(kv.clone(), "default");
+    // A new process has read all revocations, and has counted no logins.
+    let process = || {
+        let process = Authenticator::new(kv.clone(), "default");
+        process.apply(settings.clone());
+        process
+    };
+    gateway.log_in("bob", &[]).await;
+
+    let mut random = StdRng::seed_from_u64(1);
+    let mut generation = 0;
+    for _ in 0..6 {
+        let running = process();
+        let mut session = running.log_in("bob", "secret".into(), None).await.unwrap();
+        for _ in 0..random.random_range(0..3) {
+            session = running.refresh(&session.refresh).await.unwrap();
+        }
+        let program = programs
+            .sign(&settings, "bob", &[], STEP_TIMEOUT)
+            .await
+            .unwrap();
+        for token in [&session.access, &program] {
+            assert!(
+                running.verify(token).await.is_ok(),
+                "a new token is refused"
+            );
+        }
+
+        programs.revoke_subject("bob").await.unwrap();
+        generation += random.random_range(500_000_000_000..1_000_000_000_000_u64);
+        let all = request::get_prefix("/auth/v1/default/revoked/");
+        let revocations = kv.range(all).await.unwrap().kvs;
+        let last = revocations
+            .iter()
+            .max_by_key(|pair| pair.view().mod_revision)
+            .unwrap();
+        let value = json!({ "generation": generation }).to_string();
+        kv.put(request::put(last.key(), value)).await.unwrap();
+
+        let later = process();
+        for token in [&session.access, &program] {
+            assert!(later.verify(token).await.is_err(), "a revoked token works");
+        }
+        assert!(later.refresh(&session.refresh).await.is_err());
+    }
+}
+
+/// Y4.
+#[tokio::test]
+async fn recovered_account_gets_no_session_back() {
+    let gateway = TestGateway::with_authentication().await;
+    let running = gateway.app.authenticator().unwrap();
+    gateway.log_in("bob", &[]).await;
+    let session = running.log_in("bob", "secret".into(), None).await.unwrap();
+    let key = request::get("/auth/v1/default/accounts/bob");
+    let saved = gateway.app.kv().range(key).await.unwrap().kvs[0].value();
+
+    let accounts = Accounts::new(gateway.app.kv(), "default");
+    accounts.delete("bob").await.unwrap();
+    accounts.recover("bob", &saved).await.unwrap();
+
+    assert!(
+        running.refresh(&session.refresh).await.is_err(),
+        "the session has returned"
+    );
+    let new = running.log_in("bob", "secret".into(), None).await.unwrap();
+    running.verify(&new.access).await.unwrap();
 }
 
 #[tokio::test]

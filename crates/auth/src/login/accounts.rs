@@ -17,7 +17,6 @@ use super::{
 };
 use crate::{
     LOGIN_FAILED,
-    clock::now_ms,
     reasons::store_error,
     revocation::{self, ATTEMPTS_MAX, RevocationId, SubjectRevocation, contention},
 };
@@ -77,7 +76,11 @@ pub(super) struct LoginAttempt<'a> {
 
 impl LoginAttempt<'_> {
     /// The account and its version. Fails if the name or the password is wrong.
-    pub(super) async fn check(self, password: String) -> Result<(CheckedAccount, AccountVersion)> {
+    pub(super) async fn check(
+        self,
+        password: String,
+        subject_generation: u64,
+    ) -> Result<(CheckedAccount, AccountVersion)> {
         let Self { name, stored } = self;
         let hash = stored.as_ref().map(|(stored, _)| stored.password.clone());
         let is_right = passwords::verify(password, hash).await?;
@@ -94,7 +97,8 @@ impl LoginAttempt<'_> {
         let version = AccountVersion {
             account_revision,
             account_hash: Some(sessions::hash(&stored.password)),
-            login_ms: Some(now_ms()),
+            subject_generation,
+            account_generation: stored.generation,
         };
         Ok((stored.into_checked(name), version))
     }
@@ -139,6 +143,22 @@ impl Accounts {
     /// Deletes an account, and revokes all its tokens in all processes. Returns whether it existed.
     pub async fn delete(&self, name: &str) -> Result<bool> {
         self.replace(name, None).await
+    }
+
+    /// Like [`put`](Self::put), with the value of the account's key in a backup.
+    #[doc(hidden)]
+    pub async fn recover(&self, name: &str, value: &[u8]) -> Result<()> {
+        let stored = serde_json::from_slice(value).map_err(Error::internal)?;
+        self.replace(name, Some(stored)).await.map(drop)
+    }
+
+    /// Whether two values of an account's key have the same password and scopes.
+    #[doc(hidden)]
+    pub fn are_equivalent(a: &[u8], b: &[u8]) -> bool {
+        match [a, b].map(serde_json::from_slice::<StoredAccount>) {
+            [Ok(a), Ok(b)] => a.password == b.password && a.scopes == b.scopes,
+            _ => false,
+        }
     }
 
     /// Writes or deletes an account. Returns whether it existed.
@@ -226,6 +246,11 @@ impl Accounts {
         let stored = stored.filter(|(stored, revision)| match &version.account_hash {
             Some(hash) => *hash == sessions::hash(&stored.password),
             None => *revision == version.account_revision,
+        });
+        let stored = stored.filter(|(stored, _)| {
+            version
+                .account_generation
+                .is_none_or(|at_login| stored.generation == Some(at_login))
         });
         Ok(stored.map(|(stored, _)| stored.into_checked(name)))
     }

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     TOKEN_INVALID, TOO_MANY_LOGINS,
     reasons::store_error,
-    revocation::{RevocationId, Revocations},
+    revocation::{RevocationId, Revocations, TokenGenerations},
     settings::{AuthSettings, LoginSettings},
 };
 
@@ -107,7 +107,8 @@ impl Logins {
         let generation = self.default_generation(name);
         self.count_attempt(&attempt_key(name, address))?;
         let attempt = self.accounts.begin_login(name).await?;
-        let (account, version) = attempt.check(password).await?;
+        let subject = self.revocations.subject_generation(name).await?;
+        let (account, version) = attempt.check(password, subject).await?;
         let session = self.sessions.start(name, version, login.refresh_ttl);
         let session = session.await.map_err(store_error)?;
         issue(settings, login, &account, generation, session)
@@ -126,12 +127,16 @@ impl Logins {
         let generation = self.default_generation(name);
         // The account is read first, so that an outage of the store uses up no attempts.
         let attempt = self.accounts.begin_login(name).await?;
+        let subject = self.revocations.subject_generation(name).await?;
         // An attempt counts until it has succeeded, so concurrent ones would exceed the limit.
         let _guard = self.attempt_lock(&key).lock().await;
         self.count_attempt(&key)?;
-        let (account, _version) = attempt.check(password).await?;
+        let (account, _version) = attempt.check(password, subject).await?;
         self.attempts.charge(&key, -1.0);
-        Ok((sign(settings, &account, generation, ttl, None)?, ttl))
+        Ok((
+            sign(settings, &account, generation, subject, ttl, None)?,
+            ttl,
+        ))
     }
 
     /// Exchanges a refresh token for new tokens.
@@ -151,8 +156,8 @@ impl Logins {
         // Another region can have ended the session, or have copied it back.
         let ids = revocation_ids(settings, &session.id);
         let mut stamps: Vec<_> = ids.into_iter().map(|id| id.at(0)).collect();
-        let login_ms = session.account.login_ms.unwrap_or_default();
-        stamps.push(RevocationId::of_subject(&session.subject).at(login_ms));
+        let at_login = session.account.subject_generation;
+        stamps.push(RevocationId::of_subject(&session.subject).at(at_login));
 
         for stamp in stamps {
             if self.revocations.is_stored(stamp).await? {
@@ -244,16 +249,20 @@ fn sign(
         generation,
     }: &CheckedAccount,
     default_generation: u64,
+    subject_generation: u64,
     ttl: Duration,
     session: Option<String>,
 ) -> Result<String> {
-    let generation = generation.unwrap_or(default_generation);
+    let generations = TokenGenerations {
+        account: generation.unwrap_or(default_generation),
+        subject: subject_generation,
+    };
     settings.sign_for_login(
         &account.name,
         &account.scopes,
         ttl,
         session,
-        Some(generation),
+        Some(generations),
     )
 }
 
@@ -265,7 +274,15 @@ fn issue(
     session: Session,
 ) -> Result<Tokens> {
     let id = Some(public_id(&session.id));
-    let access = sign(settings, account, default_generation, login.access_ttl, id);
+    let at_login = session.account.subject_generation;
+    let access = sign(
+        settings,
+        account,
+        default_generation,
+        at_login,
+        login.access_ttl,
+        id,
+    );
     Ok(Tokens {
         access: access?,
         access_ttl: login.access_ttl,

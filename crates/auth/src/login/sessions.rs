@@ -50,9 +50,12 @@ pub(super) struct AccountVersion {
     /// A hash of the password's hash, which has a random salt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) account_hash: Option<String>,
-    /// When the password was checked, in milliseconds since 1970. 0.4.0 does not keep it.
+    /// The generation of the subject at the login. 0.5.0 writes the time instead, and 0.4.0 nothing.
+    #[serde(default, rename = "login_ms")]
+    pub(super) subject_generation: u64,
+    /// A recovered account has its old hash, but a new generation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) login_ms: Option<u64>,
+    pub(super) account_generation: Option<u64>,
 }
 
 /// A session with a new refresh token.

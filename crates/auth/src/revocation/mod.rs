@@ -29,6 +29,6 @@ mod watcher;
 pub(crate) use revocable_response::end_when_revoked;
 pub(crate) use revocations::Revocations;
 pub(crate) use revoked_ids::RevokedIds;
-pub(crate) use stamp::{RevocableToken, RevocationId, Stamp};
+pub(crate) use stamp::{RevocableToken, RevocationId, Stamp, TokenGenerations};
 pub(crate) use store::{grant, prefix, put};
 pub(crate) use subject::{ATTEMPTS_MAX, SubjectRevocation, contention};

@@ -80,6 +80,14 @@ impl Revocations {
             .map_err(store_error)
     }
 
+    /// Reads from the store the lowest generation that is not revoked for a subject.
+    pub(crate) async fn subject_generation(&self, subject: &str) -> Result<u64> {
+        let id = RevocationId::of_subject(subject);
+        id.stored_generation(&*self.kv, &self.prefix)
+            .await
+            .map_err(store_error)
+    }
+
     /// Revokes a token or a session for at least `ttl`. Its tokens must expire within this time.
     pub(crate) async fn add(&self, id: RevocationId, ttl: Duration) -> Result<()> {
         put(&*self.kv, &self.prefix, id, ttl)

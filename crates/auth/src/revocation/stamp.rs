@@ -65,6 +65,30 @@ pub(crate) struct Stamp {
     pub(crate) generation: u64,
 }
 
+/// Which revocations of its account and its subject a token comes after.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub(crate) struct TokenGenerations {
+    pub(crate) account: u64,
+    pub(crate) subject: u64,
+}
+
+impl TokenGenerations {
+    /// For a token that was signed without the store, and so has only its time.
+    pub(crate) fn at(issued_ms: u64) -> Self {
+        Self {
+            account: issued_ms,
+            subject: issued_ms,
+        }
+    }
+
+    pub(crate) fn stamps(self, name: &str) -> [Stamp; 2] {
+        [
+            RevocationId::of_account(name).at(self.account),
+            RevocationId::of_subject(name).at(self.subject),
+        ]
+    }
+}
+
 /// All ways to revoke one token.
 pub(crate) struct RevocableToken {
     stamps: Vec<Stamp>,

@@ -31,17 +31,30 @@ pub(super) fn generation(value: &[u8]) -> u64 {
     value["generation"].as_u64().unwrap_or(ALL_GENERATIONS)
 }
 
+impl RevocationId {
+    /// The generation of its revocation in the store; 0 if it has none.
+    pub(crate) async fn stored_generation(self, kv: &dyn Kv, prefix: &str) -> Result<u64> {
+        let found = kv.range(request::get(key(prefix, self))).await?;
+        Ok(found
+            .kvs
+            .first()
+            .map_or(0, |kv| generation(&kv.view().value)))
+    }
+}
+
 impl Stamp {
     /// Reads from the store whether the token is revoked. `prefix` is that of the revocations.
     pub(crate) async fn is_revoked(self, kv: &dyn Kv, prefix: &str) -> Result<bool> {
-        let found = kv.range(request::get(key(prefix, self.id))).await?;
-        let stored = found.kvs.first().map(|kv| generation(&kv.view().value));
-        Ok(stored.is_some_and(|stored| self.generation < stored))
+        Ok(self.generation < self.id.stored_generation(kv, prefix).await?)
     }
 }
 
 pub(crate) async fn put(kv: &dyn Kv, prefix: &str, id: RevocationId, ttl: Duration) -> Result<()> {
-    let lease = grant(kv, ttl.max(STORED_FOR_MIN)).await?;
+    let lease = match grant(kv, ttl.max(STORED_FOR_MIN)).await {
+        // A full store of Catena still grants this TTL.
+        Err(error) if error.is_no_space() => grant(kv, STORED_FOR_MAX).await?,
+        granted => granted?,
+    };
     let put = PutRequest {
         lease,
         ..request::put(key(prefix, id), "")

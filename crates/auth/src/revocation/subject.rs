@@ -5,8 +5,11 @@
 //!
 //! | written by | the generation of a token |
 //! |---|---|
-//! | a change or the deletion of an account | that of the account at the login, so clocks do not matter; for other tokens, their time |
-//! | `catena ctl auth revoke --subject` | its time |
+//! | a change or the deletion of an account | that of the account at the login |
+//! | `catena ctl auth revoke --subject` | that of the last such revocation before the login |
+//!
+//! A refresh keeps both, and clocks do not matter. Only a token that was signed without the store has
+//! its time instead.
 //!
 //! The lifetime of these tokens is unknown, so the revocation stays. A subject has at most these two keys.
 //! Regions keep the copy with the higher `generation`.

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::InvalidToken;
 use crate::{
     all_claims::{find, scalar},
-    revocation::{RevocationId, Stamp},
+    revocation::{RevocationId, Stamp, TokenGenerations},
     settings::{ClaimNames, Issuer},
 };
 
@@ -23,6 +23,9 @@ pub(super) const ISSUED_MS: &str = "catena_iat_ms";
 
 /// The claim with the generation that the account had at the login.
 pub(super) const ACCOUNT_GENERATION: &str = "catena_gen";
+
+/// The claim with the generation of the subject's last revocation before the login.
+pub(super) const SUBJECT_GENERATION: &str = "catena_sub_gen";
 
 /// The header. Fields that contain a key or its URL, such as `jwk`, `jku` and `x5u`, are ignored:
 /// only keys from the settings are trusted.
@@ -110,6 +113,10 @@ impl Claims {
         }
     }
 
+    pub(crate) fn sub(&self) -> Option<String> {
+        scalar(&self.all, "sub")
+    }
+
     /// Whom the token stands for.
     pub(super) fn subject(&self, issuer: &Issuer) -> Result<String, InvalidToken> {
         let name = issuer.claim_names.subject.as_deref().unwrap_or("sub");
@@ -170,11 +177,16 @@ impl Claims {
         let issued_ms = self
             .issued_ms()
             .or(issued_secs.map(|secs| secs.unsigned_abs() * 1000))?;
-        let generation = self.all.get(ACCOUNT_GENERATION).and_then(Value::as_u64);
-        Some([
-            RevocationId::of_account(subject).at(generation.unwrap_or(issued_ms)),
-            RevocationId::of_subject(subject).at(issued_ms),
-        ])
+        let by_time = TokenGenerations::at(issued_ms);
+        Some(self.generations_or(by_time).stamps(subject))
+    }
+
+    pub(crate) fn generations_or(&self, default: TokenGenerations) -> TokenGenerations {
+        let claim = |name| self.all.get(name).and_then(Value::as_u64);
+        TokenGenerations {
+            account: claim(ACCOUNT_GENERATION).unwrap_or(default.account),
+            subject: claim(SUBJECT_GENERATION).unwrap_or(default.subject),
+        }
     }
 
     fn revocation_id(&self, claim: &str, id: &str) -> Option<RevocationId> {

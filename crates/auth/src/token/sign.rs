@@ -7,10 +7,11 @@ use catena_middleware::{Error, Result};
 use rand::RngCore;
 use serde_json::{Value, json};
 
-use super::claims::{ACCOUNT_GENERATION, ISSUED_MS, OAUTH_SCOPE_CLAIMS};
+use super::claims::{ACCOUNT_GENERATION, ISSUED_MS, OAUTH_SCOPE_CLAIMS, SUBJECT_GENERATION};
 use crate::{
     AuthSettings,
     clock::{now, now_ms},
+    revocation::TokenGenerations,
     settings::Issuer,
 };
 
@@ -24,14 +25,14 @@ impl AuthSettings {
         self.sign_for_login(subject, scopes, ttl, None, None)
     }
 
-    /// `session` is the claim `sid`, and `generation` is that of the account.
+    /// `session` is the claim `sid`.
     pub(crate) fn sign_for_login(
         &self,
         subject: &str,
         scopes: &[String],
         ttl: Duration,
         session: Option<String>,
-        generation: Option<u64>,
+        generations: Option<TokenGenerations>,
     ) -> Result<String> {
         let unusable = |message: String| Error::new(500, "TOKEN_UNUSABLE", message);
         if subject.is_empty() {
@@ -56,8 +57,9 @@ impl AuthSettings {
         });
 
         claims[ISSUED_MS] = json!(now_ms());
-        if let Some(generation) = generation {
-            claims[ACCOUNT_GENERATION] = json!(generation);
+        if let Some(generations) = generations {
+            claims[ACCOUNT_GENERATION] = json!(generations.account);
+            claims[SUBJECT_GENERATION] = json!(generations.subject);
         }
         if let Some(session) = session {
             claims["sid"] = json!(session);

@@ -147,6 +147,26 @@ mod tests {
         }
     }
 
+    /// Y3.
+    #[test]
+    fn token_keeps_the_generations_of_its_login() {
+        let settings = settings(&["one"]);
+        let at_login = crate::revocation::TokenGenerations {
+            account: 3,
+            subject: 5,
+        };
+        let token =
+            settings.sign_for_login("ann", &[], Duration::from_secs(60), None, Some(at_login));
+
+        let claims = Claims::unverified(&token.unwrap()).unwrap();
+        let stamps = claims.subject_stamps("ann", &settings.issuers[0]).unwrap();
+        assert_eq!(
+            stamps.map(|stamp| stamp.generation),
+            [3, 5],
+            "a clock decides"
+        );
+    }
+
     #[test]
     fn scopes_can_have_several_names() {
         let settings = settings(&["one"]);
