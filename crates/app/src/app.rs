@@ -254,8 +254,10 @@ impl App {
         };
         tracer.set_instance(&id);
         self.start_exporter()?;
-        if let Some(files) = tls_files {
-            self.inner.resources.add_certificates(&service.name, files);
+        if let Some((files, tls)) = tls_files.zip(tls.clone()) {
+            self.inner
+                .resources
+                .add_certificates(&service.name, files, tls);
         }
 
         let quiet_paths = service.quiet_paths;

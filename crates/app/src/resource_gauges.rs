@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use catena_middleware::serve::ServerTlsFiles;
+use catena_middleware::serve::{ServerTls, ServerTlsFiles};
 use catena_telemetry::metrics::write_samples;
 use parking_lot::Mutex;
 
@@ -15,13 +15,21 @@ pub(crate) struct ResourceGauges(Arc<Mutex<Resources>>);
 
 #[derive(Default)]
 struct Resources {
-    certificates: Vec<(String, Vec<ServerTlsFiles>)>,
+    certificates: Vec<(String, Vec<ServerTlsFiles>, ServerTls)>,
     directories: Vec<(String, PathBuf)>,
 }
 
 impl ResourceGauges {
-    pub(crate) fn add_certificates(&self, service: &str, files: Vec<ServerTlsFiles>) {
-        self.0.lock().certificates.push((service.to_owned(), files));
+    pub(crate) fn add_certificates(
+        &self,
+        service: &str,
+        files: Vec<ServerTlsFiles>,
+        tls: ServerTls,
+    ) {
+        self.0
+            .lock()
+            .certificates
+            .push((service.to_owned(), files, tls));
     }
 
     pub(crate) fn add_directory(&self, service: &str, directory: &Path) {
@@ -38,7 +46,9 @@ impl ResourceGauges {
     pub(crate) fn write(&self, text: &mut String) {
         let resources = self.0.lock();
         let (mut expiries, mut free, mut sizes) = (Vec::new(), Vec::new(), Vec::new());
-        for (service, files) in &resources.certificates {
+        let mut errors = Vec::new();
+        for (service, files, tls) in &resources.certificates {
+            errors.extend(tls.reload_error().map(|error| (service, error)));
             let earliest = files.iter().filter_map(ServerTlsFiles::expiry).min();
             expiries.extend(earliest.map(|time| ([("service", &**service)], time)));
         }
@@ -51,6 +61,15 @@ impl ResourceGauges {
                 sizes.push((labels, disk.f_blocks.saturating_mul(disk.f_frsize)));
             }
         }
+
+        write_samples(
+            text,
+            "catena_tls_reload_failing",
+            "1 while a changed TLS file of a service cannot be used.",
+            errors
+                .iter()
+                .map(|(service, error)| ([("service", service.as_str()), ("error", error)], 1)),
+        );
 
         let help =
             "When the first certificate in a service's chain expires, in seconds since 1970.";

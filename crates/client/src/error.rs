@@ -128,6 +128,11 @@ impl Error {
         matches!(self, Self::Answer { text, .. } if text == error.text)
     }
 
+    /// Whether the store has exceeded its quota.
+    pub fn is_no_space(&self) -> bool {
+        self.is(errors::NO_SPACE)
+    }
+
     /// Whether the requested revision has been compacted.
     pub fn is_compacted(&self) -> bool {
         matches!(self, Self::Compacted { .. }) || self.is(errors::COMPACTED)

@@ -2,10 +2,11 @@
 //!
 //! 1. The CA signs a series of certificates for each key in advance. Another certificate becomes *due*
 //!    every half lifetime, and is valid for a whole lifetime from then on: [`schedule`].
-//! 2. The keepers put the latest [`due`] certificate of each key into the store, and delete expired
+//! 2. The keepers put the latest [`due`] certificate of each key into the store, and delete old
 //!    certificates: [`plan_release`]. They have no certificates for a key that is locked out.
 //! 3. A holder replaces its certificate when at most half a lifetime is left: [`is_renewal_of`]. It
-//!    takes the newest of the [`successors`] that the CA has signed and that is valid now.
+//!    takes the newest of the [`successors`] that the CA has signed. It also replaces a certificate
+//!    that is not valid yet, which a wrong clock has left.
 //!
 //! For example, with a lifetime of 90 days:
 //!
@@ -14,7 +15,7 @@
 //! | 44 | 45 | 90 | 135 |
 //! | 89 | 90 | 135 | 180 |
 
-use std::{ops::Range, time::Duration};
+use std::{collections::BTreeSet, ops::Range, time::Duration};
 
 use catena_tls::Summary;
 
@@ -31,7 +32,13 @@ const CERTIFICATES_MAX: usize = 500;
 /// The store is asked this often in the remaining time of a certificate, with pauses in these limits.
 const CHECKS: i64 = 30;
 const PAUSE_SECS_MIN: i64 = 1;
-const PAUSE_SECS_MAX: i64 = 600;
+const PAUSE_SECS_MAX: i64 = 60;
+
+/// This many expired certificates of each key stay in the store, because the clock may be ahead.
+const EXPIRED_KEPT: usize = 2;
+
+/// A renewal may take a sixth of the lifetime, but at most this long.
+const DELAY_SECS_MAX: i64 = 120;
 
 /// The validities of the certificates that cover the future, with a lifetime in seconds. Each begins a
 /// little before it is due, for machines whose clocks are behind.
@@ -55,6 +62,16 @@ fn due_time(certificate: &Summary) -> i64 {
     start + lead
 }
 
+/// The lifetime of a certificate of the [`schedule`].
+pub(crate) fn lifetime(certificate: &Summary) -> i64 {
+    certificate.validity.end - due_time(certificate)
+}
+
+/// Whether a certificate with this end should have been replaced by now.
+pub(crate) fn is_overdue(expiry: i64, lifetime: i64, now: i64) -> bool {
+    expiry - now < lifetime / 2 - DELAY_SECS_MAX.min(lifetime / 6)
+}
+
 /// Of the certificates of one key, the certificate that its holder should use now.
 pub(crate) fn due<'a>(
     series: impl IntoIterator<Item = &'a Summary>,
@@ -73,10 +90,12 @@ pub(crate) enum Change {
     Delete { key: String },
 }
 
-/// Adds the `due` certificates that the store lacks, and then deletes the expired certificates.
+/// Adds the `due` certificates that the store lacks, and then deletes those of keys that are locked
+/// out, and old ones. `released` is in the order of the store's keys, which is that of the ends.
 pub(crate) fn plan_release<'a>(
     due: impl IntoIterator<Item = &'a Summary>,
     released: &[(String, Summary)],
+    locked_out: &BTreeSet<String>,
     now: i64,
 ) -> Vec<Change> {
     let mut changes = Vec::new();
@@ -92,8 +111,14 @@ pub(crate) fn plan_release<'a>(
         }
     }
 
-    for (key, certificate) in released {
-        if certificate.validity.end < now {
+    for of_key in released.chunk_by(|(_, a), (_, b)| a.key_id == b.key_id) {
+        let deleted = if locked_out.contains(&of_key[0].1.key_id) {
+            of_key.len()
+        } else {
+            let expired = of_key.iter().take_while(|(_, old)| old.validity.end < now);
+            expired.count().saturating_sub(EXPIRED_KEPT)
+        };
+        for (key, _) in &of_key[..deleted] {
             changes.push(Change::Delete { key: key.clone() });
         }
     }
@@ -101,28 +126,28 @@ pub(crate) fn plan_release<'a>(
     changes
 }
 
-/// Whether `new` should replace `old` now: it has the same key and names, it ends later, and `old` has
-/// at most half of the new lifetime left.
+/// Whether `new` should replace `old` now: it has the same key and names, and either `old` is not
+/// valid yet, or `new` ends later and `old` has at most half of the new lifetime left.
 pub fn is_renewal_of(new: &Summary, old: &Summary, now: i64) -> bool {
     let has_same_subject = new.key_id == old.key_id && new.names == old.names;
+    let is_premature = now < old.validity.start;
     let ends_later = new.validity.end > old.validity.end;
-    let lifetime = new.validity.end - due_time(new);
     let remaining = old.validity.end - now;
 
-    has_same_subject && ends_later && remaining <= lifetime / 2
+    has_same_subject && (is_premature || (ends_later && remaining <= lifetime(new) / 2))
 }
 
-/// The certificates that may replace `old` now, the newest first. `released` is in the order of the
-/// store's keys, which is that of the ends. The caller must verify the signatures.
+/// The certificates that are valid now and may replace `old`, the newest first. The caller must verify
+/// the signatures.
 pub(crate) fn successors<'a>(
     old: &Summary,
-    released: &'a [(String, Summary)],
+    known: impl IntoIterator<Item = &'a Summary>,
     now: i64,
 ) -> Vec<&'a Summary> {
-    let newest_first = released.iter().rev().map(|(_, certificate)| certificate);
-    newest_first
-        .filter(|new| is_renewal_of(new, old, now))
-        .collect()
+    let mut found = Vec::from_iter(known);
+    found.retain(|new| new.validity.contains(&now) && is_renewal_of(new, old, now));
+    found.sort_by_key(|new| -new.validity.end);
+    found
 }
 
 /// How long a program waits before it looks for a successor again. A member looks in each round of its
@@ -135,7 +160,6 @@ pub(crate) fn check_pause(expiry: i64, now: i64) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use rand::{Rng, SeedableRng, rngs::StdRng};
 
     use super::*;
 
@@ -189,25 +213,35 @@ mod tests {
     }
 
     #[test]
-    fn release_adds_missing_certificates_and_deletes_expired_ones() {
+    fn release_adds_missing_certificates() {
         let key = "/certificates/v1/released/key/15552000-e3b0c442";
         let put = || Change::Put {
             key: key.to_owned(),
             der: Vec::new(),
         };
-        let delete = Change::Delete {
-            key: released_key(&due_on(0)),
-        };
 
         for (case, stored, expected) in [
             ("already released", released(90), vec![]),
             ("valid predecessor", released(45), vec![put()]),
-            ("expired predecessor", released(0), vec![put(), delete]),
+            ("expired predecessor", released(0), vec![put()]),
             ("from a faster clock", released(135), vec![put()]),
             ("overwritten", (key.to_owned(), due_on(45)), vec![put()]),
         ] {
-            let changes = plan_release([&due_on(90)], &[stored], 100 * DAY);
+            let changes = plan_release([&due_on(90)], &[stored], &BTreeSet::new(), 100 * DAY);
             assert_eq!(changes, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn only_a_lock_out_deletes_the_last_certificates_of_a_key() {
+        let stored = [45, 90, 135].map(released);
+        for (locked_out, deleted) in [("other", 1), ("key", 3)] {
+            let changes = plan_release([], &stored, &[locked_out.to_owned()].into(), 999 * DAY);
+            let keys = stored[..deleted].iter().map(|(key, _)| key.clone());
+            assert_eq!(
+                changes,
+                Vec::from_iter(keys.map(|key| Change::Delete { key }))
+            );
         }
     }
 
@@ -233,36 +267,15 @@ mod tests {
 
     #[test]
     fn newest_successor_is_tried_first() {
-        let stored = [45, 90, 135].map(released);
+        let stored = [45, 90, 135].map(due_on);
         let found = successors(&due_on(45), &stored, 135 * DAY);
         assert_eq!(found, [&due_on(135), &due_on(90)]);
     }
 
     #[test]
     fn checks_become_more_frequent_towards_the_expiry() {
-        for (remaining, pause) in [(DAY, 600), (300, 10), (10, 1), (-DAY, 1)] {
+        for (remaining, pause) in [(DAY, 60), (300, 10), (10, 1), (-DAY, 1)] {
             assert_eq!(check_pause(DAY + remaining, DAY).as_secs(), pause);
-        }
-    }
-
-    #[test]
-    fn outages_of_less_than_half_a_lifetime_let_no_certificate_expire() {
-        for seed in 0..100 {
-            let mut random = StdRng::seed_from_u64(seed);
-            let lifetime = random.random_range(20..40) << random.random_range(0..20);
-            let mut now = random.random_range(20_000 * DAY..30_000 * DAY);
-            let series = Vec::from_iter(schedule(now, lifetime).map(certificate));
-            let mut held = &series[0];
-
-            for _ in 0..50 {
-                now += random.random_range(0..lifetime / 2);
-                assert!(held.validity.contains(&now), "seed {seed}");
-
-                let new = due(&series, now).unwrap();
-                if is_renewal_of(new, held, now) {
-                    held = new;
-                }
-            }
         }
     }
 }

@@ -58,7 +58,12 @@ pub enum Error {
 }
 
 impl Error {
-    fn with_causes(&self) -> String {
+    /// Other checks report a store that does not work.
+    pub(crate) fn is_of_store(&self) -> bool {
+        matches!(self, Self::Store(_) | Self::ReadReleased(_))
+    }
+
+    pub(crate) fn with_causes(&self) -> String {
         let causes = iter::successors(self.source(), |&cause| cause.source());
         causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
     }

@@ -2,16 +2,15 @@
 
 use std::{
     fs::File,
-    io::{self, Write},
     path::{Path, PathBuf},
 };
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use catena_client::{Kv, cadence};
 use catena_tls::{Summary, Trust};
 use catena_util::task::spawn_blocking;
 
 use crate::{
+    certificate_file::CertificateFile,
     decide,
     error::{Error, Result, log_first_failure},
     now,
@@ -27,6 +26,7 @@ pub struct Holder {
 
 impl Holder {
     /// `authority` is the file with the certificate of the CA. Fails unless the files can be replaced.
+    /// A certificate that a wrong clock has left is replaced at once.
     pub fn new(files: Vec<PathBuf>, authority: PathBuf) -> Result<Self> {
         Trust::read(&authority)?;
         for path in &files {
@@ -36,7 +36,10 @@ impl Holder {
                 .open(path)
                 .map_err(|error| Error::NotWritable(path.clone(), error))?;
         }
-        Ok(Self { files, authority })
+
+        let holder = Self { files, authority };
+        holder.renew_from([])?;
+        Ok(holder)
     }
 
     /// When the first of the certificates ends, in seconds since 1970.
@@ -48,82 +51,78 @@ impl Holder {
         ends.min().unwrap_or(0).cast_signed()
     }
 
-    /// Renews the certificates when they are due. Completes when all of them end later than `expiry`.
-    pub async fn renew_beyond(&self, kv: &dyn Kv, expiry: i64) {
+    /// Renews the certificates when they are due. Completes when the first of them no longer ends at
+    /// `expiry`.
+    pub async fn wait_for_renewal(&self, kv: &dyn Kv, expiry: i64) {
         let mut was_failing = false;
         loop {
             let result = self.renew(kv).await;
             log_first_failure(&result, &mut was_failing);
 
             let current = self.expiry();
-            if current > expiry {
+            if current != expiry && current > now() {
                 return;
             }
             cadence::pause(decide::check_pause(current, now())).await;
         }
     }
 
-    /// Replaces each certificate that has a successor.
+    /// Replaces each certificate that has a successor. Without the store, one of its own earlier
+    /// certificates can still be that successor.
     pub(crate) async fn renew(&self, kv: &dyn Kv) -> Result<()> {
+        let (released, outcome) = match self.read_released(kv).await {
+            Ok(released) => (released, Ok(())),
+            Err(error) => (Vec::new(), Err(error)),
+        };
+
+        let holder = self.clone();
+        spawn_blocking(move || holder.renew_from(&released)).await??;
+        outcome
+    }
+
+    async fn read_released(&self, kv: &dyn Kv) -> Result<Vec<Summary>> {
+        let mut all = Vec::new();
         for path in &self.files {
-            let old = Summary::read(path)?;
-            if let Some(new) = self.find_successor(kv, &old).await? {
-                install(path, &new).await?;
-            }
+            let prefix = format!("{RELEASED}{}/", Summary::read(path)?.key_id);
+            let found = store::read_certificates(kv, &prefix)
+                .await
+                .map_err(Error::ReadReleased)?;
+            all.extend(found.into_iter().map(|(_key, certificate)| certificate));
+        }
+        Ok(all)
+    }
+
+    /// Blocks while files are read and written.
+    pub(crate) fn renew_from<'a>(
+        &self,
+        offered: impl IntoIterator<Item = &'a Summary>,
+    ) -> Result<()> {
+        let offered = Vec::from_iter(offered);
+        self.files
+            .iter()
+            .try_for_each(|path| self.renew_file(path, &offered))
+    }
+
+    fn renew_file(&self, path: &Path, offered: &[&Summary]) -> Result<()> {
+        let mut file = CertificateFile::read(path)?;
+        let known = offered.iter().copied().chain(&file.replaced);
+        let successors = decide::successors(&file.current, known, now());
+        if successors.is_empty() {
+            return Ok(());
+        }
+
+        // Users with broad rights can write anything into the store.
+        let trust = Trust::read(&self.authority)?;
+        if let Some(new) = successors
+            .into_iter()
+            .find(|new| new.is_trusted_by(&trust))
+            .cloned()
+        {
+            let expiry = new.validity.end;
+            file.replace(new);
+            file.write(path)?;
+            tracing::info!(path = %path.display(), expiry, "renewed a certificate");
         }
         Ok(())
     }
-
-    async fn find_successor(&self, kv: &dyn Kv, old: &Summary) -> Result<Option<Summary>> {
-        let prefix = format!("{RELEASED}{}/", old.key_id);
-        let released = store::read_certificates(kv, &prefix)
-            .await
-            .map_err(Error::ReadReleased)?;
-
-        // Users with broad rights can write anything into the store.
-        for new in decide::successors(old, &released, now()) {
-            let trust = Trust::read(&self.authority)?;
-            if new.is_trusted_by(&trust) {
-                return Ok(Some(new.clone()));
-            }
-        }
-        Ok(None)
-    }
-}
-
-async fn install(path: &Path, certificate: &Summary) -> Result<()> {
-    let file = path.to_owned();
-    let text = pem(certificate);
-    spawn_blocking(move || overwrite(&file, text))
-        .await?
-        .map_err(|error| Error::Write(path.to_owned(), error))?;
-
-    let expiry = certificate.validity.end;
-    tracing::info!(path = %path.display(), expiry, "renewed a certificate");
-    Ok(())
-}
-
-/// A certificate in PEM format.
-pub fn pem(certificate: &Summary) -> String {
-    let lines = certificate
-        .der
-        .chunks(48)
-        .map(|line| BASE64_STANDARD.encode(line) + "\n");
-    format!(
-        "-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n",
-        lines.collect::<String>()
-    )
-}
-
-/// The process may not create files beside its settings, so it cannot rename a new file. One write within
-/// one block replaces the whole content instead, which also works on a full disk.
-fn overwrite(path: &Path, text: String) -> io::Result<()> {
-    let mut file = File::options().write(true).open(path)?;
-    let old_length = file.metadata()?.len() as usize;
-
-    let mut bytes = text.into_bytes();
-    bytes.resize(bytes.len().max(old_length), b'\n');
-
-    file.write_all(&bytes)?;
-    file.sync_all()
 }

@@ -10,6 +10,7 @@ use catena_client::{Kv, cadence, request};
 use catena_runtime::{SystemDisk, replace_file};
 use catena_tls::{Identity, Peers};
 use catena_util::{private, task::spawn_blocking};
+use tokio::{sync::watch, time::timeout};
 
 use crate::{
     Holder, Renewals,
@@ -22,9 +23,23 @@ use crate::{
 /// The longest delay of a lock-out.
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
 
+/// Without a quorum, a write must not hold up the lock-outs in a file, or the own renewal.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+
+const OVERDUE: &str = "the renewal is overdue: no machine has released the next certificate";
+
 /// The file, beside that of the administrator, with all that the machine has received. It is outside the
 /// data directory, so that a restore or a lost volume cannot undo a lock-out.
 const SAVED: &str = ".state/renewals";
+
+/// The result of a keeper's last round.
+#[derive(Clone, Debug, Default)]
+pub struct Health {
+    /// The lifetime of the certificates that are due, in seconds.
+    pub lifetime: Option<i64>,
+    /// Why a renewal or a lock-out is in danger.
+    pub problem: Option<String>,
+}
 
 /// The future certificates and the lock-outs on one machine.
 pub struct Keeper {
@@ -35,6 +50,9 @@ pub struct Keeper {
     authority: PathBuf,
     holder: Holder,
     peers: Arc<Peers>,
+    /// Whether [`SAVED`] lacks a change.
+    is_unsaved: bool,
+    health: watch::Sender<Health>,
 }
 
 impl Keeper {
@@ -57,30 +75,65 @@ impl Keeper {
             authority,
             machine,
             peers,
+            is_unsaved: false,
+            health: watch::Sender::default(),
         };
         keeper.read_file()?;
+        // A single machine has its own future certificates.
+        keeper.holder.renew_from(keeper.renewals.due(now()))?;
         Ok(keeper)
     }
 
-    /// Never completes. Each step runs even if another one fails.
-    pub async fn run(mut self, kv: Arc<dyn Kv>) {
-        let mut were_failing = [false; 5];
+    /// Follows the rounds of [`run`](Self::run).
+    pub fn health(&self) -> watch::Receiver<Health> {
+        self.health.subscribe()
+    }
+
+    /// Never completes. Each step runs even if another one fails. `on_lock_out` gets the id of each key
+    /// that is newly locked out.
+    pub async fn run(mut self, kv: Arc<dyn Kv>, on_lock_out: impl Fn(&str)) {
+        let mut were_failing = [false; 6];
         loop {
+            let locked_out = self.renewals.locked_out().clone();
             let results = [
                 self.read_file(),
                 self.read_notices(&*kv).await,
                 self.read_inbox(&*kv).await,
-                self.release(&*kv).await,
+                self.save_changes().await,
+                timeout(WRITE_TIMEOUT, self.publish(&*kv))
+                    .await
+                    .unwrap_or(Ok(())),
                 self.holder.renew(&*kv).await,
             ];
+
+            for key_id in self.renewals.locked_out().difference(&locked_out) {
+                tracing::info!(key_id, "locked a key out");
+                on_lock_out(key_id);
+            }
             for (result, was_failing) in results.iter().zip(&mut were_failing) {
                 log_first_failure(result, was_failing);
             }
+            self.health.send_replace(self.check(&results));
             cadence::pause(ROUND_PAUSE).await;
         }
     }
 
+    fn check(&self, results: &[Result<()>]) -> Health {
+        let lifetime = self.renewals.due(now()).map(decide::lifetime).min();
+        let is_overdue = lifetime
+            .is_some_and(|lifetime| decide::is_overdue(self.holder.expiry(), lifetime, now()));
+
+        let mut errors = results.iter().filter_map(|result| result.as_ref().err());
+        let problem = match errors.find(|error| !error.is_of_store()) {
+            Some(error) => Some(error.with_causes()),
+            None => is_overdue.then(|| OVERDUE.to_owned()),
+        };
+        Health { lifetime, problem }
+    }
+
     fn merge(&mut self, renewals: Renewals) {
+        // The administrator's file can be replaced by an older one.
+        self.is_unsaved |= !renewals.locked_out().is_subset(self.renewals.locked_out());
         self.renewals.merge(renewals);
         for key_id in self.renewals.locked_out() {
             self.peers.lock_out(key_id);
@@ -102,7 +155,7 @@ impl Keeper {
     }
 
     async fn read_notices(&mut self, kv: &dyn Kv) -> Result<()> {
-        let new = notice::read(kv, &self.authority, self.renewals.locked_out()).await?;
+        let new = notice::read(kv, &self.authority, &self.renewals).await?;
         if !new.locked_out().is_empty() {
             self.keep(new).await?;
         }
@@ -131,20 +184,35 @@ impl Keeper {
     }
 
     async fn keep(&mut self, renewals: Renewals) -> Result<()> {
-        for key_id in renewals.locked_out().difference(self.renewals.locked_out()) {
-            tracing::info!(key_id, "locked a key out");
-        }
         self.merge(renewals);
+        self.is_unsaved = true;
+        self.save_changes().await
+    }
+
+    async fn save_changes(&mut self) -> Result<()> {
+        if !self.is_unsaved {
+            return Ok(());
+        }
 
         let path = self.file.with_file_name(SAVED);
         let text = self.renewals.to_string();
-        spawn_blocking(move || save(&path, &text)).await?
+        spawn_blocking(move || save(&path, &text)).await??;
+        self.is_unsaved = false;
+        Ok(())
     }
 
-    async fn release(&self, kv: &dyn Kv) -> Result<()> {
+    /// Brings the notices and the released certificates in the store up to date.
+    async fn publish(&self, kv: &dyn Kv) -> Result<()> {
+        notice::publish(kv, &self.renewals).await?;
+
         let released = store::read_certificates(kv, RELEASED).await?;
         let now = now();
-        let changes = decide::plan_release(self.renewals.due(now), &released, now);
+        let changes = decide::plan_release(
+            self.renewals.due(now),
+            &released,
+            self.renewals.locked_out(),
+            now,
+        );
 
         for change in changes {
             match change {

@@ -20,6 +20,7 @@
 //! | `/certificates/v1/inbox/KEY-ID/RANDOM` | [`Renewals`], encrypted for one machine, which deletes the key |
 //! | `/certificates/v1/locked-out/KEY-ID` | a [`notice`], in DER format |
 
+mod certificate_file;
 mod decide;
 mod error;
 mod holder;
@@ -27,12 +28,15 @@ pub mod inbox;
 mod keeper;
 pub mod notice;
 mod renewals;
+#[cfg(test)]
+mod simulation;
 mod store;
 
+pub use certificate_file::pem;
 pub use decide::{is_renewal_of, schedule};
 pub use error::Error;
-pub use holder::{Holder, pem};
-pub use keeper::Keeper;
+pub use holder::Holder;
+pub use keeper::{Health, Keeper};
 pub use renewals::Renewals;
 pub use store::RELEASED;
 

@@ -16,6 +16,7 @@ use catena_tls::Summary;
 use crate::{
     decide,
     error::{Error, Result},
+    notice,
 };
 
 /// As text, it has lines `certificate BASE64` and `locked-out KEY-ID`.
@@ -24,6 +25,8 @@ pub struct Renewals {
     /// By the id of the key, and by the end of the validity.
     certificates: BTreeMap<String, BTreeMap<i64, Summary>>,
     locked_out: BTreeSet<String>,
+    /// The [`notice`] about each key that is locked out. In the text, it is a certificate.
+    notices: BTreeMap<String, Summary>,
 }
 
 impl Renewals {
@@ -39,16 +42,29 @@ impl Renewals {
             .map_err(|error| Error::DamagedFile(path.to_owned(), Box::new(error)))
     }
 
-    /// Adds a certificate, unless it has expired or its key is locked out.
+    /// Adds a certificate, unless its key is locked out. Expired ones stay, because the clock may be ahead.
     pub fn add(&mut self, certificate: Summary) {
+        if let Some(key_id) = notice::key_id(&certificate).map(str::to_owned) {
+            self.lock_out(key_id.clone());
+            self.notices.entry(key_id).or_insert(certificate);
+            return;
+        }
+
         let end = certificate.validity.end;
         let key_id = &certificate.key_id;
-        if end <= crate::now() || self.locked_out.contains(key_id) {
+        if self.locked_out.contains(key_id) {
             return;
         }
 
         let of_key = self.certificates.entry(key_id.clone()).or_default();
         of_key.insert(end, certificate);
+    }
+
+    /// Only for the administrator, who can sign them again.
+    pub fn drop_expired(&mut self, now: i64) {
+        for of_key in self.certificates.values_mut() {
+            of_key.retain(|end, _| *end > now);
+        }
     }
 
     /// Locks a key out for good, and drops its certificates.
@@ -64,7 +80,10 @@ impl Renewals {
         }
 
         let by_key = other.certificates.into_values();
-        for certificate in by_key.flat_map(BTreeMap::into_values) {
+        for certificate in by_key
+            .flat_map(BTreeMap::into_values)
+            .chain(other.notices.into_values())
+        {
             self.add(certificate);
         }
     }
@@ -79,6 +98,11 @@ impl Renewals {
     /// The ids of the keys that are locked out.
     pub fn locked_out(&self) -> &BTreeSet<String> {
         &self.locked_out
+    }
+
+    /// The notices, by the ids of their keys. Lock-outs of 0.5.0 can lack one.
+    pub fn notices(&self) -> &BTreeMap<String, Summary> {
+        &self.notices
     }
 
     /// Whether a key has a certificate with this end.
@@ -131,7 +155,8 @@ impl fmt::Display for Renewals {
         for key_id in &self.locked_out {
             writeln!(f, "locked-out {key_id}")?;
         }
-        for certificate in self.certificates.values().flat_map(BTreeMap::values) {
+        let certificates = self.certificates.values().flat_map(BTreeMap::values);
+        for certificate in certificates.chain(self.notices.values()) {
             let text = BASE64_STANDARD.encode(&certificate.der);
             writeln!(f, "certificate {text}")?;
         }

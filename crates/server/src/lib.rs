@@ -54,6 +54,7 @@ mod metrics;
 mod migration;
 mod reclaim;
 mod recovery_config;
+mod reserve;
 mod server;
 mod v3rpc;
 mod write;

@@ -42,7 +42,11 @@ impl Server {
         caller: &Caller,
         request: Request,
     ) -> Result<(Response, pb::ResponseHeader), Status> {
-        let cost = quota::cost(&request);
+        let cost = if self.may_use_reserve(&request) {
+            0
+        } else {
+            quota::cost(&request)
+        };
         if let Err(status) = self.admit_write(&request, cost).await {
             if let Some(mut audited) = AuditedWrite::begin(self, caller, &request) {
                 audited.end(Err(&status));
@@ -115,7 +119,12 @@ impl Server {
             let copy =
                 (may_repeat && identity == Identity::Anonymous).then(|| Box::new(request.clone()));
             let pending = self.metrics.pending_proposal();
-            let proposed = self.node.propose(Command { identity, request }).await;
+            let command = Command { identity, request };
+            let proposed = if self.may_use_reserve(&command.request) {
+                Box::pin(self.propose_despite_alarms(command)).await
+            } else {
+                self.node.propose(command).await
+            };
             let outcome = proposed.inspect(|_| pending.succeed()).map_err(to_status)?;
             match (copy, &outcome.result) {
                 (Some(copy), Err(Error::Auth(AuthError::UserEmpty))) => request = *copy,

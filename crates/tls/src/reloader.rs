@@ -29,6 +29,8 @@ struct Loaded<T> {
     versions: Vec<FileVersion>,
     /// Later versions that could not be used and were reported.
     reported: Option<Vec<FileVersion>>,
+    /// Why the current versions cannot be used.
+    error: Option<String>,
 }
 
 /// Device, inode, size and modification time, by which a replaced file is recognised. `None` if the
@@ -59,7 +61,8 @@ impl<T, E: fmt::Display> Reloader<T, E> {
         let mut loaded = self.loaded.lock();
         // Determined before the files are read, so that the next call notices a change in between.
         let versions: Vec<FileVersion> = self.files.iter().map(|path| file_version(path)).collect();
-        if let Some(known) = loaded.as_ref().filter(|known| known.versions == versions) {
+        if let Some(known) = loaded.as_mut().filter(|known| known.versions == versions) {
+            known.error = None;
             return Ok(Arc::clone(&known.value));
         }
 
@@ -70,6 +73,7 @@ impl<T, E: fmt::Display> Reloader<T, E> {
                     value: Arc::clone(&value),
                     versions,
                     reported: None,
+                    error: None,
                 });
                 return Ok(value);
             }
@@ -85,7 +89,16 @@ impl<T, E: fmt::Display> Reloader<T, E> {
             warn!(%error, "cannot load changed TLS files, using the previous ones");
             known.reported = Some(versions);
         }
+        known.error = Some(error.to_string());
         Ok(Arc::clone(&known.value))
+    }
+
+    /// Why the current files cannot replace the value in use. Blocks while files are read.
+    #[doc(hidden)]
+    pub fn reload_error(&self) -> Option<String> {
+        self.loaded.lock().as_ref()?;
+        self.load().ok()?;
+        self.loaded.lock().as_ref()?.error.clone()
     }
 }
 

@@ -71,6 +71,11 @@ impl Log {
         files.note(START, &format!("{member_id:x}"), "")
     }
 
+    /// Whether the files have a record of an earlier start.
+    pub fn has_run_before(&self) -> bool {
+        self.files.runs.records().is_ok_and(|runs| !runs.is_empty())
+    }
+
     /// Adds a record. It is written within 50 ms, and synced a second later.
     pub fn append(&self, record: &Record<'_>) {
         let series = match record.result {

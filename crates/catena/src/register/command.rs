@@ -220,8 +220,13 @@ async fn renewed(store: &dyn Kv, settings: &Settings) {
         return pending().await;
     };
     let expiry = holder.expiry();
-    holder.renew_beyond(store, expiry).await;
-    let window = ((expiry - catena_renewal::now()) / 4).clamp(0, RESTART_DELAY_SECS_MAX);
+    holder.wait_for_renewal(store, expiry).await;
+    let window = if holder.expiry() < expiry {
+        // A clock was ahead, so the program's certificates are not valid yet.
+        0
+    } else {
+        ((expiry - catena_renewal::now()) / 4).clamp(0, RESTART_DELAY_SECS_MAX)
+    };
     let delay_secs = rand::random_range(0..=window).cast_unsigned();
     tracing::info!(
         delay_secs,

@@ -51,6 +51,9 @@ pub struct Alert {
     /// The other services that use the same certificate or directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shared_with: Vec<String>,
+    /// The member on whose machine the subject is. Its removal ends the alert.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) member: String,
     /// Whether a silence covers it.
     pub is_silenced: bool,
     /// The figures from the last time at which its condition held.

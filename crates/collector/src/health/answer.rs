@@ -29,6 +29,14 @@ pub struct Answer {
     pub expiry: Option<f64>,
     /// The same for the last certificate of each client, after its name.
     pub client_expiries: Vec<(String, f64)>,
+    /// The lifetime of its certificates in seconds, if it renews them automatically.
+    pub renewal_lifetime: Option<f64>,
+    /// Why it cannot renew its certificate, or apply lock-outs.
+    pub renewal_error: Option<String>,
+    /// Why it cannot use a changed TLS file.
+    pub reload_error: Option<String>,
+    /// The seconds by which its clock is ahead of this machine's.
+    pub clock_offset: Option<f64>,
     /// When it has replaced its data, in seconds since 1970.
     pub healed: Option<f64>,
     /// Whether its replaced data differed from that of the majority.
@@ -40,7 +48,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// Reads the metrics of a member, in Prometheus's format.
+    /// Reads the metrics that a member has just sent, in Prometheus's format.
     pub fn from_metrics(text: &str) -> Self {
         let gauges = Gauges(catena_exporter::metrics(text));
         let id = gauges.positive("etcd_server_id").find_map(server_id);
@@ -71,6 +79,12 @@ impl Answer {
                 .map(|(free, size)| (size - free, size)),
             expiry: gauges.value("catena_server_certificate_expiry_timestamp_seconds"),
             client_expiries,
+            renewal_lifetime: gauges.limit("catena_server_certificate_lifetime_seconds"),
+            renewal_error: gauges.error("catena_server_renewal_failing"),
+            reload_error: gauges.error("catena_server_tls_reload_failing"),
+            clock_offset: gauges
+                .value("catena_server_time_seconds")
+                .map(|time| time - catena_util::since_1970().as_secs() as f64),
             healed: gauges.value("catena_server_healed_timestamp_seconds"),
             keeps_other_history: gauges.is_set("catena_server_keeps_other_history"),
             has_hash_mismatch: gauges.is_set("catena_server_hashes_differ"),
@@ -96,6 +110,10 @@ impl Gauges {
         self.0
             .iter()
             .filter(move |sample| sample.name == name && sample.value > 0.0)
+    }
+
+    fn error(&self, name: &str) -> Option<String> {
+        self.positive(name).next()?.labels.get("error").cloned()
     }
 
     fn is_set(&self, name: &str) -> bool {

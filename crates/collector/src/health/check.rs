@@ -10,6 +10,10 @@ const DISK_WARNING: f64 = 0.9;
 /// How long before its expiry a certificate gets a warning.
 const CERTIFICATE_WARNING_SECONDS: f64 = 14.0 * 86_400.0;
 
+/// The advice for a TLS file that cannot be reloaded.
+pub(super) const CORRECT_FILE: &str = "correct the file or its permissions before you restart the \
+    process, which still uses the previous content";
+
 /// The result of a check, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -50,6 +54,15 @@ pub struct Check {
     /// Whether a warning raises the alert too, because somebody must learn of an event that is over.
     #[serde(skip)]
     pub(crate) alerts_as_warning: bool,
+    /// The host of the process that has reported the subject; empty if it is unknown.
+    #[serde(skip)]
+    pub(crate) host: String,
+    /// For the certificate of a member that renews it automatically, its lifetime in seconds.
+    #[serde(skip)]
+    pub(crate) renewal_lifetime: Option<f64>,
+    /// Whether a certificate needs no alert, however soon it expires.
+    #[serde(skip)]
+    pub(crate) is_renewed_in_time: bool,
 }
 
 impl Check {
@@ -65,6 +78,9 @@ impl Check {
             usage: None,
             is_critical: false,
             alerts_as_warning: false,
+            host: String::new(),
+            renewal_lifetime: None,
+            is_renewed_in_time: false,
         }
     }
 
@@ -113,7 +129,10 @@ impl Check {
             usage: Some((used, size)),
             ..Self::of_alert(AlertKind::Disk, place, detail)
         };
-        check.with(state, "delete files on this disk, or enlarge it")
+        check.with(
+            state,
+            "enlarge this disk, or delete files that are not in a data directory",
+        )
     }
 
     /// Checks the end of a certificate, in seconds since 1970.
@@ -133,8 +152,8 @@ impl Check {
             usage: Some((now, expiry)),
             ..Self::of_alert(AlertKind::Certificate, place, detail)
         };
-        let advice =
-            "replace it; `catena cluster renew` renews the certificates of `catena cluster init`";
+        let advice = "if the clocks are right, replace it; `catena cluster renew` renews the \
+ certificates of `catena cluster init`";
         check.with(state, advice)
     }
 

@@ -10,7 +10,7 @@ use tokio::{
     try_join,
 };
 
-use super::{Check, DeclaredChecks, State, processes, receivers, roster::Roster};
+use super::{Check, DeclaredChecks, State, processes, receivers, renewal, roster::Roster};
 use crate::{Client, alerts::Incident, client::cause};
 
 /// The order of the checks. Other checks come before the incidents.
@@ -63,6 +63,7 @@ pub async fn list(
     let (mut checks, others, declared) =
         tokio::join!(store, others, declared.checks(limit * 2 / 3));
     checks.extend(others.into_iter().chain(declared));
+    renewal::accept_renewed(&mut checks);
     checks.sort_by_key(|check| {
         let at = ORDER.iter().position(|name| *name == check.name);
         (check.name == INCIDENT, at.unwrap_or(ORDER.len()))

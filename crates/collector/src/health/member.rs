@@ -1,6 +1,6 @@
 //! [`MemberState`]: one member of the store, and its checks.
 
-use super::{Answer, Check, State};
+use super::{Answer, Check, State, check::CORRECT_FILE};
 use crate::alerts::{AlertKind, STORE, span, time};
 
 /// A member that has healed, or has returned with an old disk, raises an alert for a short time, and
@@ -25,6 +25,10 @@ const MAKE_ROOM: &str =
     "make room on its disk for a copy of the data; `etcdctl defrag` on that member names the cause";
 const ASK_DIRECTLY: &str =
     "add an address of this member that this machine can reach to --endpoints";
+const COPY_RENEWALS: &str = "check the clocks, and any file that is named; then run `catena cluster \
+    update`, and copy `renewals` from the folder of each machine to that machine";
+const CHECK_CLOCKS: &str = "compare its clock with that of this machine; if both are right, follow \
+    docs/operations/certificates.md. Its data is not affected";
 const CHECK_PEER_PORTS: &str = "check that it and the other members reach each other's peer ports";
 const CHECK_AUDIT_DIR: &str = "check the space and the permissions of the member's --audit-log-dir";
 
@@ -43,6 +47,10 @@ pub struct MemberState {
 
 /// The result of asking a member.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "there are few members, and most answer"
+)]
 pub enum Contact {
     /// It has answered.
     Answers(Answer),
@@ -69,6 +77,9 @@ impl MemberState {
         let address = &self.address;
         match &self.contact {
             Contact::Answers(answer) => self.check_answer(answer, has_quorum),
+            Contact::Fails(error) if is_about_dates(error) => self
+                .about(format!("does not answer at {address}: {error}"))
+                .with(State::Failure, CHECK_CLOCKS),
             Contact::Fails(error) if self.name.is_none() => self
                 .about(format!("does not answer: {error}"))
                 .with(State::Failure, CORRECT_ENDPOINT),
@@ -142,6 +153,19 @@ impl MemberState {
             checks.push(check.with(State::Failure, MAKE_ROOM));
         }
 
+        if let Some(error) = &answer.reload_error {
+            checks.push(
+                self.about_part("TLS files", error)
+                    .with(State::Failure, CORRECT_FILE),
+            );
+        }
+        if let Some(error) = &answer.renewal_error {
+            checks.push(
+                self.about_part("renewal", error)
+                    .with(State::Failure, COPY_RENEWALS),
+            );
+        }
+
         checks.extend(self.check_healing(answer, now_ms));
         if answer.has_hash_mismatch {
             let check = self.about_part("keys", "differ from those of another member");
@@ -154,7 +178,10 @@ impl MemberState {
             checks.push(Check::disk(place, usage));
         }
         if let Some(expiry) = answer.expiry {
-            checks.push(Check::certificate(place, expiry, now_ms));
+            checks.push(Check {
+                renewal_lifetime: answer.renewal_lifetime,
+                ..Check::certificate(place, expiry, now_ms)
+            });
         }
         checks
     }
@@ -193,8 +220,16 @@ impl MemberState {
     }
 }
 
+/// Whether a handshake has failed because of the validity of a certificate.
+fn is_about_dates(error: &str) -> bool {
+    let names_dates = error.contains("expired") || error.contains("not valid yet");
+    names_dates && error.contains("certificate")
+}
+
 /// Makes `check` a warning about an event that is over, unless the event is too old.
 fn past_event(mut check: Check, age_ms: i64, advice: &str) -> Option<Check> {
+    // A clock that was ahead leaves an event in the future.
+    let age_ms = age_ms.abs();
     if age_ms >= HEALED_WARNING_MS {
         return None;
     }

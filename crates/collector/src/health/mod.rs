@@ -17,6 +17,7 @@
 
 mod answer;
 mod check;
+mod clocks;
 mod declared;
 mod list;
 mod listing;
@@ -25,6 +26,7 @@ pub(crate) mod processes;
 mod progress;
 mod quorum;
 mod receivers;
+pub(crate) mod renewal;
 pub(crate) mod roster;
 mod services;
 mod store;

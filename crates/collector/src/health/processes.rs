@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use catena_exporter::Metric;
 
-use super::{Check, State};
+use super::{Check, State, check::CORRECT_FILE};
 use crate::{
     ProcessReport,
     alerts::{Alert, AlertKind, Incident, time},
@@ -22,7 +22,12 @@ pub(crate) fn resources<'a>(
     let mut checks = Vec::new();
     for process in processes {
         let metrics = process.metrics.iter();
-        checks.extend(metrics.filter_map(|metric| resource(metric, process, now_ms)));
+        for check in metrics.filter_map(|metric| resource(metric, process, now_ms)) {
+            checks.push(Check {
+                host: process.host().to_owned(),
+                ..check
+            });
+        }
     }
     checks.sort_by(|a, b| a.alert.cmp(&b.alert).then(a.room().total_cmp(&b.room())));
     checks.dedup_by(|a, b| a.alert == b.alert);
@@ -39,6 +44,15 @@ fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Che
     match &*metric.name {
         "catena_certificate_expiry_timestamp_seconds" => {
             Some(Check::certificate((service, machine), metric.value, now_ms))
+        }
+        "catena_tls_reload_failing" => {
+            let place = format!("{machine} TLS files");
+            let check = Check::of_alert(
+                AlertKind::Service,
+                (service, &place),
+                metric.labels.get("error")?,
+            );
+            Some(check.with(State::Failure, CORRECT_FILE))
         }
         "catena_disk_free_bytes" => {
             let size = process.limit(metric, "catena_disk_size_bytes")?;
@@ -108,6 +122,15 @@ fn check_lag(group: &str, topic: &str, lag: u64, incidents: &[Incident]) -> Chec
 }
 
 impl ProcessReport {
+    /// By default, the id of an instance is HOST-PORT.
+    fn host(&self) -> &str {
+        let parts = self
+            .instances
+            .iter()
+            .find_map(|instance| instance.id.rsplit_once('-'));
+        parts.map_or(&self.machine, |(host, _port)| host)
+    }
+
     /// The positive value of the gauge `name` that has the same labels as `metric`.
     pub(crate) fn limit(&self, metric: &Metric, name: &str) -> Option<f64> {
         let is_limit = |other: &&Metric| other.name == name && other.labels == metric.labels;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tokio::sync::watch;
 
-use super::{Answer, Check, MemberState, State};
+use super::{Answer, Check, MemberState, State, clocks, renewal};
 use crate::alerts::{AlertKind, REACHED, STORE};
 
 /// The share of the quota above which a store gets a warning. Members that compact by themselves
@@ -72,6 +72,8 @@ impl StoreState {
             checks.extend(member.check_parts(now_ms));
         }
         checks.extend(self.check_clients(now_ms));
+        checks.extend(clocks::checks(&self.members));
+        renewal::accept_renewed(&mut checks);
         checks
     }
 

@@ -26,6 +26,9 @@ const FINE_FIGURES_MAX: usize = 500_000;
 /// The most processes whose last report is kept.
 const PROCESSES_MAX: usize = 5000;
 
+/// If the clock is set back by fewer buckets, the history waits for it.
+const CLOCK_STEP: i64 = 12;
+
 /// The longest name in a series.
 pub(super) const NAME_BYTES_MAX: usize = 512;
 
@@ -107,9 +110,24 @@ impl History {
         (self.resolution / 5).max(Duration::from_millis(100))
     }
 
+    /// Whether a time comes from a clock that has since been set far back.
+    pub(crate) fn is_in_future(&self, time_ms: i64, now_ms: i64) -> bool {
+        time_ms > now_ms + CLOCK_STEP * millis(self.resolution)
+    }
+
     /// Adds a report that has arrived at `now_ms`.
     pub(crate) fn add(&self, report: Report, now_ms: i64) {
         let (state, length) = (&mut *self.state.lock(), millis(self.resolution));
+        if state
+            .fine
+            .back()
+            .is_some_and(|last| self.is_in_future(last.start_ms, now_ms))
+        {
+            state.fine.retain(|bucket| bucket.start_ms <= now_ms);
+            state.coarse.retain(|bucket| bucket.start_ms <= now_ms);
+            state.processes.clear();
+        }
+
         let is_new = advance(&mut state.fine, now_ms, length);
         advance(&mut state.coarse, now_ms, COARSE * length);
         if is_new {
@@ -189,7 +207,11 @@ impl History {
         let covered = coarse.clone().next_back().map_or(0, |it| it.end_ms);
         let fine = state.fine.iter().filter(|it| it.start_ms >= covered);
         let own = coarse.chain(fine).filter(|it| it.end_ms <= end_ms);
-        let mut all: Vec<_> = state.stored.values().chain(own).cloned().collect();
+        let stored = state
+            .stored
+            .values()
+            .filter(|bucket| !self.is_in_future(bucket.start_ms, end_ms));
+        let mut all: Vec<_> = stored.chain(own).cloned().collect();
         all.sort_by_key(|it| it.end_ms);
         all
     }
@@ -251,7 +273,9 @@ impl History {
         let state = self.state.lock();
         let processes = state.processes.values();
         processes
-            .filter(|it| it.received_ms >= oldest)
+            .filter(|process| {
+                process.received_ms >= oldest && !self.is_in_future(process.received_ms, now_ms)
+            })
             .cloned()
             .collect()
     }

@@ -3,6 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
+use catena_app::audit::{Record, report_command};
+use catena_terminal::print_to_stderr;
 
 use super::instructions;
 use crate::{
@@ -125,6 +127,13 @@ pub(super) async fn lock_out(
         let silent = deliver(directory, &others, &keyholders)
             .await
             .with_context(|| format!("the folders are changed, but {COPY_BY_HAND}"))?;
+        audit(
+            directory,
+            &others,
+            action,
+            owner.name.as_deref().unwrap_or("root"),
+        )
+        .await?;
         if !silent.is_empty() {
             report += &format!(
                 ", but NOT YET on {}: the member there learns of it when it is back in the cluster",
@@ -138,6 +147,24 @@ pub(super) async fn lock_out(
     Ok(format!(
         "{report}\nRefresh your copies of the folder {ADMIN}.\n\n{steps}"
     ))
+}
+
+/// The members know only the ids of the keys, so the command reports the name.
+async fn audit(directory: &Directory, hosts: &[Host], action: Action, name: &str) -> Result<()> {
+    let action = match action {
+        Action::LockOut => "ctl-lock-out",
+        Action::Rekey => "ctl-rekey",
+    };
+    let record = Record {
+        action: action.into(),
+        target: name.into(),
+        ..Record::default()
+    };
+
+    if let Err(warning) = report_command(&directory.store(hosts)?.connect()?, record).await {
+        print_to_stderr(warning);
+    }
+    Ok(())
 }
 
 /// Records the present keys below the folder, and returns their holders. A lost folder has none.

@@ -7,10 +7,11 @@ use std::{
 };
 
 use anyhow::Result;
-use catena_renewal::{Renewals, now, pem};
+use catena_renewal::{Renewals, notice, now, pem};
+use catena_tls::issue::KeyPair;
 
 use super::{
-    authority::{read_certificate, read_key_pair},
+    authority::{AUTHORITY_DAYS, read_certificate, read_key_pair, validity},
     description,
     directory::Directory,
     files::{replace_file, replace_private_file},
@@ -20,7 +21,7 @@ use crate::{
     decide::renewal,
     model::{
         description::Description,
-        holder::Keyholder,
+        holder::{Holder, Keyholder},
         layout::{PROGRAMS, RENEWALS_FILE},
     },
 };
@@ -80,6 +81,9 @@ pub(crate) fn write(directory: &Directory, description: &Description) -> Result<
     };
 
     let mut renewals = read(directory)?;
+    renewals.drop_expired(now());
+    sign_notices(directory, &mut renewals)?;
+
     let machines = directory.machines()?;
     let programs = directory.programs(description);
     let clients = directory.clients()?;
@@ -94,6 +98,22 @@ pub(crate) fn write(directory: &Directory, description: &Description) -> Result<
         let key_id = read_certificate(machine)?.key_id;
         let share = renewal::share(&renewals, &key_id, machines.len());
         save(&machine.folder, &share)?;
+    }
+    Ok(())
+}
+
+/// A notice is valid since 1970, so that no wrong clock delays it.
+fn sign_notices(directory: &Directory, renewals: &mut Renewals) -> Result<()> {
+    for key_id in renewals.locked_out().clone() {
+        if !renewals.notices().contains_key(&key_id) {
+            let subject = Holder::Client(notice::common_name(&key_id));
+            let always = UNIX_EPOCH..validity(AUTHORITY_DAYS).end;
+            renewals.add(
+                directory
+                    .authority
+                    .sign(&subject, &KeyPair::generate()?, always)?,
+            );
+        }
     }
     Ok(())
 }

@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result};
 use catena_client::{Kv, Remote, request};
-use catena_renewal::{Renewals, inbox, notice};
+use catena_renewal::{inbox, notice};
 use catena_terminal::print_to_stderr;
-use catena_tls::{Identity, issue::KeyPair};
+use catena_tls::Identity;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -14,15 +14,8 @@ use crate::{
         plan::{Folder, Plan},
         renewal,
     },
-    disk::{
-        authority::{AUTHORITY_DAYS, Authority, read_certificate, validity},
-        directory::Directory,
-        folders, renewals,
-    },
-    model::{
-        holder::{Holder, Keyholder},
-        host::Host,
-    },
+    disk::{authority::read_certificate, directory::Directory, folders, renewals},
+    model::{holder::Keyholder, host::Host},
 };
 
 /// How long the machines have to confirm a message. They look for one every two seconds.
@@ -49,7 +42,11 @@ pub(crate) async fn write_and_announce<'a>(
 
     let mut running = plan.description.hosts.clone();
     running.retain(|host| !new.iter().any(|folder| folder.is_machine_at(host)));
-    let keyholders: Vec<_> = new.into_iter().flat_map(Folder::keyholders).collect();
+    let mut keyholders: Vec<_> = new.into_iter().flat_map(Folder::keyholders).collect();
+    if let [only] = &plan.description.hosts[..] {
+        // No other machine is left to release its certificates.
+        keyholders.push(directory.machine(only));
+    }
 
     // The new folders work for half a lifetime without the delivery, so a failure is only a warning.
     if let Err(error) = deliver(directory, &running, &keyholders).await {
@@ -95,7 +92,8 @@ pub(crate) async fn deliver(
         }
     }
 
-    publish_notices(&store, &directory.authority, &renewals).await?;
+    let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
+    write_until(deadline, async || notice::publish(&store, &renewals).await).await?;
     Ok(silent.into_iter().collect())
 }
 
@@ -111,17 +109,6 @@ async fn wait_for_confirmation(store: &Remote, key: &str, deadline: Instant) -> 
         }
         sleep(RETRY_PAUSE).await;
     }
-}
-
-async fn publish_notices(store: &Remote, authority: &Authority, renewals: &Renewals) -> Result<()> {
-    let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
-    for key_id in renewals.locked_out() {
-        let subject = Holder::Client(notice::common_name(key_id));
-        let signed = authority.sign(&subject, &KeyPair::generate()?, validity(AUTHORITY_DAYS))?;
-        let publish = async || notice::publish(store, key_id, &signed).await;
-        write_until(deadline, publish).await?;
-    }
-    Ok(())
 }
 
 /// Retries a write, because a lock-out of the leader causes an election. A second copy does no harm.

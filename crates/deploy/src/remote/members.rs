@@ -13,7 +13,7 @@ use catena_api::{
         maintenance_client::MaintenanceClient,
     },
 };
-use catena_client::{Error, Remote, Retry};
+use catena_client::{Error, Kv, Remote, Retry, request};
 use catena_member_cli::remote_store::RemoteStore;
 use catena_terminal::print_to_stderr;
 use catena_util::task::join_all;
@@ -65,6 +65,7 @@ pub(crate) async fn remove(store: &RemoteStore, host: &Host) -> Result<()> {
     let url = host.url(PEER_PORT);
     let remove = async |remote: &Remote| {
         remove_if_present(remote, &url).await?;
+        clear_backup_problems(remote, host).await?;
         clear_alarms_of_removed(remote).await
     };
 
@@ -188,6 +189,22 @@ async fn remove_if_present(remote: &Remote, url: &str) -> Result<(), Error> {
         ClusterClient::new(channel).member_remove(request).await
     });
     removed.await.map(drop)
+}
+
+/// A backup service deletes its problem only while it runs.
+async fn clear_backup_problems(remote: &Remote, host: &Host) -> Result<(), Error> {
+    let all = pb::RangeRequest {
+        keys_only: true,
+        ..request::get_prefix("/observe/v1/")
+    };
+    let infix = format!("/backups/problems/{host}:");
+
+    for pair in remote.range(all).await?.kvs {
+        if String::from_utf8_lossy(&pair.key()).contains(&infix) {
+            remote.delete_range(request::delete(pair.key())).await?;
+        }
+    }
+    Ok(())
 }
 
 async fn clear_alarms_of_removed(remote: &Remote) -> Result<(), Error> {

@@ -1,6 +1,6 @@
 //! [`Healer`]: the steps of healing before, during and after the run of a member.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::OnceLock, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use catena_api::etcd::etcdserverpb as pb;
@@ -48,6 +48,8 @@ pub struct Healer {
     directory: Directory,
     marker: Marker,
     tls: TlsFlags,
+    /// Why the member has replaced itself in this start.
+    healing_cause: OnceLock<String>,
 }
 
 impl Healer {
@@ -63,6 +65,7 @@ impl Healer {
             },
             config: settings.server.clone(),
             tls: settings.tls.clone(),
+            healing_cause: OnceLock::new(),
         })
     }
 
@@ -225,10 +228,10 @@ impl Healer {
         founding::settle(&SystemDisk, &self.directory.path, &own, &Default::default())?;
 
         if has_healed {
-            let cause = match damage {
+            let cause = self.healing_cause.get_or_init(|| match damage {
                 Some(damage) => damage.cause.to_string(),
                 None => "the data directory was empty".to_owned(),
-            };
+            });
             warn!(
                 cause,
                 new_member_id = format!("{member_id:x}"),
@@ -241,6 +244,11 @@ impl Healer {
 
     /// Starts the tasks of a running member.
     pub(crate) fn attach(&self, member: &mut Member) {
+        if let Some(cause) = self.healing_cause.get() {
+            let detail = format!("{cause}; the new id is {:x}", member.id());
+            member.auditor()("member-replace", &self.config.name, &detail);
+        }
+
         let healed = self.directory.recent_replacements().pop();
         let keeps_other_history = self.directory.keeps_other_history();
         member.add_metrics(Box::new(move |text| {

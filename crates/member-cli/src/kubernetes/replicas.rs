@@ -20,17 +20,24 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
+/// The detail of the audit records.
+const FOLLOWS_REPLICAS: &str = "the replicas of the StatefulSet have changed";
+
 impl StatefulSet {
     /// Starts the tasks of a running member.
     pub(crate) fn attach(&self, member: &mut Member) {
         let (set, node) = (self.clone(), member.node().clone());
-        member.run_in_background("replicas", Box::pin(set.clone().follow(node.clone())));
+        let audit = member.auditor();
+        member.run_in_background(
+            "replicas",
+            Box::pin(set.clone().follow(node.clone(), audit.clone())),
+        );
         member.before_stop(Box::new(move || {
-            Box::pin(set.clone().leave_if_surplus(node.clone()))
+            Box::pin(set.clone().leave_if_surplus(node.clone(), audit.clone()))
         }));
     }
 
-    async fn follow(self, node: Node) {
+    async fn follow(self, node: Node, audit: impl Fn(&str, &str, &str)) {
         let mut logged = None;
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -38,7 +45,7 @@ impl StatefulSet {
                 continue;
             }
 
-            let result = timeout(CHANGE_TIMEOUT, self.change_one(&node))
+            let result = timeout(CHANGE_TIMEOUT, self.change_one(&node, &audit))
                 .await
                 .context("no answer")
                 .flatten();
@@ -53,7 +60,7 @@ impl StatefulSet {
         }
     }
 
-    async fn change_one(&self, node: &Node) -> Result<()> {
+    async fn change_one(&self, node: &Node, audit: &impl Fn(&str, &str, &str)) -> Result<()> {
         let replicas @ 1.. = self.replicas().await? else {
             return Ok(());
         };
@@ -74,6 +81,7 @@ impl StatefulSet {
             .all(|member| !member.client_urls.is_empty());
         if let Some(id) = (replicas..REPLICAS_MAX).rev().find_map(id_of) {
             node.remove_member(id).await?;
+            audit("member-remove", &format!("{id:x}"), FOLLOWS_REPLICAS);
             info!(
                 replicas,
                 member_id = format!("{id:x}"),
@@ -83,13 +91,14 @@ impl StatefulSet {
             && let Some(ordinal) = (0..replicas).find(|ordinal| id_of(*ordinal).is_none())
         {
             let (pod, url) = self.pod(ordinal);
-            node.add_member(vec![url]).await?;
+            node.add_member(vec![url.clone()]).await?;
+            audit("member-add", &url, FOLLOWS_REPLICAS);
             info!(replicas, pod, "added the member of a new pod");
         }
         Ok(())
     }
 
-    async fn leave_if_surplus(self, node: Node) {
+    async fn leave_if_surplus(self, node: Node, audit: impl Fn(&str, &str, &str)) {
         if !self
             .replicas()
             .await
@@ -105,6 +114,11 @@ impl StatefulSet {
             ) {
                 sleep(RETRY_PAUSE).await;
             }
+            audit(
+                "member-remove",
+                &format!("{:x}", node.member_id()),
+                FOLLOWS_REPLICAS,
+            );
         };
 
         if timeout(CHANGE_TIMEOUT, leave).await.is_err() {

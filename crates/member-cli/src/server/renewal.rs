@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
-use catena_renewal::{Keeper, now};
+use catena_renewal::{Health, Keeper, now};
 use catena_server::{Member, MemberTls};
 use catena_telemetry::metrics::write_samples;
 use catena_tls::{Peers, Summary};
@@ -28,9 +28,10 @@ impl Renewal {
         let files = settings.identity.zip(settings.authorities);
         let (identity, authority) =
             files.context("--renewals-file needs --peer-cert-file and --peer-trusted-ca-file")?;
-        let own = Summary::read(&identity.certificate)?;
+
         let (path, peers) = (identity.certificate.clone(), Arc::<Peers>::default());
         let keeper = Keeper::open(file, identity, authority, peers.clone())?;
+        let own = Summary::read(&path)?;
         ensure!(
             own.validity.end > now(),
             "{} has expired, so the others refuse this machine: check its clock, or run `catena cluster renew`, and copy the new file here",
@@ -54,11 +55,28 @@ impl Renewal {
             peers,
             own_name,
         } = self;
-        member.run_in_background("renewal", Box::pin(keeper.run(member.kv())));
+        let health = keeper.health();
+        let audit = member.auditor();
+        let on_lock_out = move |key_id: &str| audit("lock-out", key_id, "");
+        member.run_in_background("renewal", Box::pin(keeper.run(member.kv(), on_lock_out)));
         member.run_in_background("lock-out", Box::pin(lock_out.watch(member.node().clone())));
 
         member.add_metrics(Box::new(move |text| {
-            let seen = peers.expiries(now() - EXPIRED_SECS_MAX);
+            let Health { lifetime, problem } = health.borrow().clone();
+            write_samples(
+                text,
+                "catena_server_renewal_failing",
+                "1 while the member cannot renew its certificate, or use its file of renewals.",
+                problem.iter().map(|error| ([("error", error.as_str())], 1)),
+            );
+            write_samples(
+                text,
+                "catena_server_certificate_lifetime_seconds",
+                "The lifetime of the certificates that are renewed automatically.",
+                lifetime.map(|secs| ([], secs.cast_unsigned())),
+            );
+
+let seen = peers.expiries(now() - EXPIRED_SECS_MAX);
             let clients = seen.iter().filter(|(name, _)| *name != own_name);
             write_samples(
                 text,

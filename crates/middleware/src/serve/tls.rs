@@ -154,6 +154,12 @@ impl ServerTls {
         }
     }
 
+    /// Why a changed file cannot be used. Blocks while files are read.
+    #[doc(hidden)]
+    pub fn reload_error(&self) -> Option<String> {
+        self.config.reload_error()
+    }
+
     /// Performs the handshake. A client that uses HTTP without TLS gets the error `HTTPS_REQUIRED`.
     ///
     /// The text of an error names the cause in words. Its kind is `UnexpectedEof` or

@@ -60,6 +60,19 @@ impl Server {
         result
     }
 
+    /// Records a change that no client has asked for.
+    pub(crate) fn audit_own_change(&self, action: &str, target: &str, detail: &str) {
+        if let Some(recorder) = Recorder::new(self, &Caller::MEMBER) {
+            recorder.append(Record {
+                action: action.into(),
+                target: target.into(),
+                detail: detail.into(),
+                ..with_result(None)
+            });
+            recorder.audit.log.flush();
+        }
+    }
+
     /// Whether the audit log is on, and an error is one of credentials or rights.
     pub(crate) fn audits_as_refusal(&self, status: &Status) -> bool {
         self.audit.is_some() && outcome(status) == Outcome::Refused

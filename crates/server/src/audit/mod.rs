@@ -16,4 +16,8 @@ mod start;
 mod write;
 
 pub use self::config::AuditConfig;
-pub(crate) use self::{service::register_handler, start::Audit, write::AuditedWrite};
+pub(crate) use self::{
+    service::register_handler,
+    start::{Audit, DataOrigin},
+    write::AuditedWrite,
+};

@@ -84,6 +84,7 @@ impl Member {
         connection::raise_descriptor_limit();
         let existing = identity::read(runtime.disk.as_ref(), &config.data_dir)?;
         log_config(&config, &options.tls.urls, existing.is_some());
+        let origin = audit::DataOrigin::of(&config.data_dir);
 
         let mut listeners = Listeners::bind(&config, &options).await?;
         let metrics = ServerMetrics::register(&config).map_err(StartError::metrics)?;
@@ -96,8 +97,8 @@ impl Member {
             .map_err(StartError::metrics)?;
         metrics.add_certificates(&options.tls);
 
-        let member = (node.member_id(), existing.is_none());
-        let audit = match Audit::start(options.audit.as_ref(), &config, &metrics, member) {
+        let id = node.member_id();
+        let audit = match Audit::start(options.audit.as_ref(), &config, &metrics, id, origin) {
             Ok(audit) => audit,
             Err(error) => {
                 node.shutdown().await;
@@ -108,6 +109,13 @@ impl Member {
 
         let server = Server::new(config, options, member_runtime, node, metrics, audit);
         let server = Arc::new(server);
+        if origin == audit::DataOrigin::Restored {
+            server.audit_own_change("restore", &server.config.name, "");
+        }
+        if server.options.recovery.force_new_cluster {
+            server.audit_own_change("force-new-cluster", &server.config.name, "");
+        }
+
         audit::register_handler(&server);
         peer_gauges::register_handler(&server);
         reclaim::turn::register_handler(&server);
@@ -281,6 +289,17 @@ impl Member {
     #[doc(hidden)]
     pub fn node(&self) -> &Node {
         &self.server.node
+    }
+
+    /// A function that records an action of this process in the audit log, with a target and a detail.
+    #[doc(hidden)]
+    pub fn auditor(&self) -> impl Fn(&str, &str, &str) + Clone + Send + Sync + use<> {
+        let server = Arc::downgrade(&self.server);
+        move |action: &str, target: &str, detail: &str| {
+            if let Some(server) = server.upgrade() {
+                server.audit_own_change(action, target, detail);
+            }
+        }
     }
 
     /// Adds a function that writes further metrics, in Prometheus's format.

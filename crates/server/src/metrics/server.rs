@@ -196,7 +196,23 @@ impl ServerMetrics {
         let sides = [tls.client.settings(), tls.peer.settings()].into_iter();
         let identities = sides.flat_map(|it| it.identity.iter().chain(&it.client_identity));
         let files = BTreeSet::from_iter(identities.map(|it| it.certificate.clone()));
+        let contexts = [tls.client.clone(), tls.peer.clone()];
+
         self.registry.add_writer(move |text| {
+            let errors = BTreeSet::from_iter(contexts.iter().filter_map(|tls| tls.reload_error()));
+            write_samples(
+                text,
+                "catena_server_tls_reload_failing",
+                "1 while a changed TLS file cannot be used.",
+                errors.iter().map(|error| ([("error", error.as_str())], 1)),
+            );
+            write_samples(
+                text,
+                "catena_server_time_seconds",
+                "The wall clock of the member, in seconds since 1970.",
+                [([], catena_util::since_1970().as_secs())],
+            );
+
             let first = files.iter().filter_map(|it| catena_tls::expiry(it)).min();
             write_samples(
                 text,

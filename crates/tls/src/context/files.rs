@@ -82,6 +82,14 @@ impl Files {
         Ok(())
     }
 
+    pub(super) fn reload_error(&self) -> Option<String> {
+        let mut identities = self.identity.iter().chain(&self.client_identity);
+        identities
+            .find_map(Reloader::reload_error)
+            .or_else(|| self.trust.reload_error())
+            .or_else(|| self.revoked.as_ref()?.reload_error())
+    }
+
     pub(super) fn server_config(&self) -> Result<ServerConfig, Unusable> {
         let identity = load(self.identity.as_ref())?;
         let identity = identity.ok_or_else(|| Unusable::new("there is no certificate"))?;

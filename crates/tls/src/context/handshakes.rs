@@ -116,6 +116,12 @@ impl TlsContext {
         self.files.settings()
     }
 
+    /// Why a changed file cannot be used. Blocks while files are read.
+    #[doc(hidden)]
+    pub fn reload_error(&self) -> Option<String> {
+        self.files.reload_error()
+    }
+
     /// Makes the handshake of a server, for HTTP/2 or HTTP/1.1.
     pub fn accept(&self, stream: Box<dyn Stream>) -> Handshake<'_, Accepted> {
         const PEER: &str = "the client";

@@ -181,7 +181,7 @@ async fn comes_back_from_the_bucket(site: &Site) -> Result<()> {
     site.succeeds("catena cluster client lost; mv catena-cluster/clients/lost .")?;
     site.succeeds(&call_as("lost"))?;
     // Only the backup has this lock-out.
-    site.succeeds("catena cluster lock-out client lost && sed -i /^locked-out/d catena-cluster/admin/renewals")?;
+    site.succeeds("cp catena-cluster/admin/renewals .; catena cluster lock-out client lost; mv renewals catena-cluster/admin")?;
     site.succeeds("catena etcdctl put last x")?;
     site.wait_for_success("catena backup recover bucket:latest --prefix last --show")
         .await?;

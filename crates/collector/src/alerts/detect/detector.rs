@@ -25,6 +25,7 @@ use crate::{
     health::{
         Check,
         processes::{ACME, resources},
+        renewal,
     },
     history::History,
 };
@@ -97,12 +98,18 @@ impl Detector {
     /// Checks all conditions; those of figures and limits once in each bucket. `checks` are the health
     /// checks that do not follow from reports.
     pub(crate) fn observe(&mut self, objectives: &Objectives, mut checks: Vec<Check>, now_ms: i64) {
+        // Otherwise, a clock that was far ahead would stop the detector for that long.
+        if self.history.is_in_future(self.clock.now_ms, now_ms) {
+            *self = Self::new(self.history.clone(), now_ms);
+        }
+
         self.clock.now_ms = now_ms.max(self.clock.now_ms);
         let (clock, reports) = (self.clock, self.history.recent_reports(now_ms));
         let (stopped, running): (Vec<_>, Vec<_>) =
             reports.into_iter().partition(|it| it.has_stopped);
         let of = |all: &[Arc<ProcessReport>]| resources(all.iter().map(|it| &**it), now_ms);
         checks.extend(of(&running));
+        renewal::accept_renewed(&mut checks);
 
         // The detector's clock stands still after the system's was set back. Outages must not wait for it.
         let wall = Clock { now_ms, ..clock };
@@ -306,6 +313,8 @@ impl Detector {
                 started_ms: alert.started_ms,
                 severity: Some(alert.severity()),
                 escalated_ms: alert.escalated_ms,
+                // A process can still report just after the removal of its member.
+                member: alert.member.clone().max(finding.alert.member.clone()),
                 ..finding.alert.clone()
             };
         }
@@ -320,6 +329,7 @@ impl Detector {
                     self.started_ms > clock.ago(SHORT) || self.backlogs.holds(alert, clock)
                 }
                 AlertKind::Certificate if alert.route.starts_with(ACME) => false,
+                AlertKind::Certificate if self.failures.is_renewed_in_time(alert) => false,
                 kind if kind.is_outage() => false,
                 _ => self.limit_holds(alert),
             };

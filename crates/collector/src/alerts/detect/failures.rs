@@ -89,7 +89,13 @@ impl Failures {
                 finding.add_to(findings);
             }
 
+            if check.is_renewed_in_time {
+                findings.remove(key);
+            }
             if let Some(finding) = findings.get_mut(key) {
+                if self.is_member(&check.host) {
+                    finding.alert.member.clone_from(&check.host);
+                }
                 finding.alert.advice.clone_from(&check.advice);
             }
         }
@@ -114,10 +120,21 @@ impl Failures {
 
     /// Whether the subject of an alert without data was removed on purpose.
     pub(super) fn is_removed(&self, alert: &Alert) -> bool {
-        let member = (AlertKind::Member, STORE.to_owned(), alert.route.clone());
-        match alert.service == STORE && !alert.route.is_empty() {
-            true => !self.checks.contains_key(&member),
-            false => self.retired.contains(&alert.key()),
+        if alert.service == STORE && !alert.route.is_empty() {
+            return !self.is_member(&alert.route);
         }
+        let has_left = !alert.member.is_empty() && !self.is_member(&alert.member);
+        has_left || self.retired.contains(&alert.key())
+    }
+
+    pub(super) fn is_renewed_in_time(&self, alert: &Alert) -> bool {
+        self.checks
+            .get(&alert.key())
+            .is_some_and(|check| check.is_renewed_in_time)
+    }
+
+    fn is_member(&self, name: &str) -> bool {
+        self.checks
+            .contains_key(&(AlertKind::Member, STORE.to_owned(), name.to_owned()))
     }
 }

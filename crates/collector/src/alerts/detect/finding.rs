@@ -86,6 +86,7 @@ impl Alert {
             severity: Some(Severity::of(kind, signal)),
             escalated_ms: None,
             shared_with: Vec::new(),
+            member: String::new(),
             is_silenced: false,
             signal,
             series: Vec::new(),
