@@ -30,8 +30,9 @@ use crate::{
     contents,
     databases::Databases,
     directory::{self, work_folder},
-    names::file_name,
+    names::{file_name, next_name},
     records::{Instance, Records},
+    retention::Policy,
     save::{Snapshots, Sources},
     service::{Client, EXPORTS, Outcome, full_store},
     source::{BucketOption, IN_BUCKET, Source},
@@ -148,7 +149,7 @@ pub struct UploadOptions {
 /// Saves a backup of a running system in a bucket. The exit code is 1 if it is incomplete.
 #[tokio::main(flavor = "current_thread")]
 pub async fn upload(options: &UploadOptions, modules: &[&'static dyn Module]) -> Result<ExitCode> {
-    let destination = Destination {
+    let mut destination = Destination {
         bucket: options
             .bucket
             .open()?
@@ -160,14 +161,23 @@ pub async fn upload(options: &UploadOptions, modules: &[&'static dyn Module]) ->
                 keys.to_owned()
             }
         },
-        keep: options.keep.map_or(usize::MAX, usize::from),
+        policy: Policy {
+            interval: Duration::ZERO,
+            keep: options.keep.map_or(usize::MAX, usize::from),
+        },
     };
 
     let work = work_folder(&std::env::temp_dir())?;
     until_interrupted(async {
         let (app, store) = options.connection.open()?;
         let (manifest, path) = save_in(work.path(), &app, store, modules).await?;
-        let file = file_name(manifest.created_ms, manifest.missing.is_empty());
+
+        // Extra uploads must not displace the history of a schedule.
+        let interval_ms = Records::new(&app).read().await?.interval_ms().unwrap_or(0);
+        destination.policy.interval = Duration::from_millis(interval_ms.unsigned_abs());
+
+        let newest = destination.newest_file(&app).await?;
+        let file = next_name([&newest], manifest.created_ms, manifest.missing.is_empty());
         let name = destination.store(&app, &path, &file, work.path()).await?;
         Ok(report(Path::new(&format!("{IN_BUCKET}{name}")), &manifest))
     })

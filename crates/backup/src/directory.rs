@@ -10,12 +10,12 @@ use std::{
 
 use anyhow::{Context, Result};
 use catena_terminal::humanized;
-use catena_util::{now_ms, private};
+use catena_util::private;
 use tempfile::TempDir;
 
 use crate::{
     names::is_backup,
-    retention::{self, Files},
+    retention::{self, Files, Policy},
 };
 
 /// The start of the names of folders with unfinished work.
@@ -100,9 +100,9 @@ impl Directory {
     }
 
     /// Deletes the expired backups. A file that cannot be deleted does not keep the others.
-    pub(crate) fn prune(&self, keep: usize, last: &str) -> Result<()> {
+    pub(crate) fn prune(&self, policy: Policy, last: &str) -> Result<()> {
         let mut outcome = Ok(());
-        for name in retention::expired(&self.list(), keep, last, now_ms()) {
+        for name in retention::expired(&self.list(), policy, last) {
             let removed = self.remove(name);
             outcome = outcome.and(removed);
         }
@@ -142,12 +142,11 @@ impl Directory {
         } else {
             Files::new()
         };
-        let expendable =
-            retention::expendable(&files, lacking, now_ms()).ok_or_else(|| NoRoom {
-                directory: self.clone(),
-                free,
-                needed: bytes,
-            })?;
+        let expendable = retention::expendable(&files, lacking).ok_or_else(|| NoRoom {
+            directory: self.clone(),
+            free,
+            needed: bytes,
+        })?;
 
         let mut failure = Ok(());
         for name in expendable {
@@ -188,7 +187,11 @@ mod tests {
         // Deleting would not be enough, so nothing is deleted.
         assert!(directory.make_room(1, true).is_err());
         assert_eq!(directory.list().len(), 9);
-        directory.prune(2, &name(0)).unwrap();
+        let policy = Policy {
+            interval: std::time::Duration::from_secs(1),
+            keep: 2,
+        };
+        directory.prune(policy, &name(0)).unwrap();
         assert_eq!(
             Vec::from_iter(directory.list().into_keys()),
             [0, 2, 3, 6, 7, 8].map(name)

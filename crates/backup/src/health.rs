@@ -1,4 +1,4 @@
-//! The health checks of the backups. The last backup is good if it is recent, and on two machines.
+//! The health checks of the backups. The last backup is good if it is recent, and in two places.
 
 use std::time::Duration;
 
@@ -93,15 +93,26 @@ fn check_last(reports: &Reports, schedule: &Schedule, now_ms: i64) -> Check {
         return failure(&schedule.machine, &format!("the backup is overdue; {last}")).critical();
     }
 
+    if schedule.since_ms > now_ms.saturating_add(delay_ms) {
+        let detail = format!("the last backup is dated {since}, so a clock is wrong");
+        return failure(&schedule.machine, &detail);
+    }
+
     let holders = reports.holders(&schedule.file);
     let mut machines = Vec::from_iter(holders.map(|holder| holder.machine.as_str()));
     machines.dedup();
+    let mut instances = reports.instances.values();
+    let is_in_bucket = instances.any(|instance| instance.uploaded == schedule.file);
 
     let check = |detail| Check::of_alert(AlertKind::Backup, (SERVICE, ""), detail);
     let advice = "wait for the next backup and its copies; `catena run backup` must run on at \
                   least two machines";
     match machines[..] {
         [] if schedule.file.is_empty() => check(last).with(State::Warning, advice),
+        [_, ..] if is_in_bucket => check(format!(
+            "{last}; it is on {}, and in the bucket",
+            machines.join(", ")
+        )),
         [] => check(format!("{last}; no running machine has it")).with(State::Warning, advice),
         [only] => check(format!("{last}; only {only} has it")).with(State::Warning, advice),
         _ => check(format!("{last}; it is on {}", machines.join(", "))),
@@ -153,7 +164,10 @@ mod tests {
     }
 
     #[test]
-    fn backup_is_good_only_if_it_is_recent_and_on_two_machines() {
+    fn backup_is_good_only_if_it_is_recent_and_in_two_places() {
+        let mut uploaded = reports(&["a"]);
+        uploaded.instances.get_mut("0").unwrap().uploaded = "last".to_owned();
+
         for (reports, minute, state, detail) in [
             (Reports::default(), 0, State::Warning, "none is scheduled"),
             (reports(&[]), 0, State::Warning, "no running machine"),
@@ -161,6 +175,13 @@ mod tests {
             (reports(&["a", "a"]), 0, State::Warning, "only a has it"),
             (reports(&["a", "b"]), 75, State::Ok, "it is on a, b"),
             (reports(&["a", "b"]), 76, State::Failure, "overdue"),
+            (
+                reports(&["a", "b"]),
+                -60,
+                State::Failure,
+                "a clock is wrong",
+            ),
+            (uploaded, 0, State::Ok, "in the bucket"),
         ] {
             let check = checks(&reports, minute * MINUTE_MS).remove(0);
             assert_eq!(check.state, state, "{check:?}");

@@ -12,7 +12,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use catena_app::{App, module::election::LeaderLock};
-use catena_client::{Kv, Result, pb::PutRequest, request};
+use catena_client::{
+    Kv, Result,
+    pb::{PutRequest, TxnRequest},
+    request::{self, Operation},
+};
 use catena_collector::KEY_ROOT;
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +60,9 @@ pub(crate) struct Instance {
     pub(crate) databases: Vec<String>,
     /// The size of each backup that it has.
     pub(crate) files: BTreeMap<String, u64>,
+    /// The last backup that it has found in the bucket.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) uploaded: String,
 }
 
 impl Instance {
@@ -138,6 +145,25 @@ impl Records {
 
     pub(crate) async fn put_schedule(&self, schedule: &Schedule) -> Result<()> {
         self.put(SCHEDULE, encode(schedule), 0).await
+    }
+
+    /// Does nothing if another instance has changed the schedule meanwhile.
+    pub(crate) async fn replace_schedule(&self, old: &Schedule, new: &Schedule) -> Result<()> {
+        let key = self.key(SCHEDULE);
+        let found = self.kv.range(request::get(key.clone())).await?;
+        let Some(stored) = found.kvs.iter().find(|pair| pair.value() == encode(old)) else {
+            return Ok(());
+        };
+
+        let txn = TxnRequest {
+            compare: vec![request::modified_at(
+                key.clone(),
+                stored.view().mod_revision,
+            )],
+            success: vec![request::put(key, encode(new)).op()],
+            failure: Vec::new(),
+        };
+        self.kv.txn(txn).await.map(drop)
     }
 
     pub(crate) async fn put_instance(&self, instance: &Instance, lease: i64) -> Result<()> {

@@ -1,77 +1,97 @@
-//! Decides which backups are deleted. Nothing else deletes a backup, and age alone never does.
+//! Decides which backups are deleted. Nothing else deletes a backup, and this module reads no clock.
 //!
 //! | place | when | complete backups that stay | rule |
 //! |---|---|---|---|
-//! | a machine | in each round of the schedule | the newest `--backup-keep`, and the schedule's last | [`expired`] |
+//! | a machine | in each round of the schedule | those of `--backup-keep`, and the schedule's last | [`expired`] |
 //! | a machine | the next scheduled backup, or its copy, would not leave `--backup-reserve` free | the newest two | [`expendable`] |
-//! | the bucket | after an upload, once the bucket lists the new backup | the newest `--backup-bucket-keep` of this cluster (all, if that is 0), and the uploaded one | [`retained`] |
+//! | the bucket | after an upload, once the bucket lists the new backup | those of `--backup-bucket-keep` (all, if that is 0) | [`retained`] |
+//!
+//! A policy keeps the newest `keep` backups, and the first backup of each of the last `keep` intervals.
+//! Usually, these are the same. But a burst of backups falls into one interval, and so displaces no history.
 //!
 //! An incomplete backup lacks a database. It never displaces a complete one: the newest three stay
 //! until a later complete backup exists.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use crate::names::{file_name, is_complete};
+use catena_util::millis;
+
+use crate::names::{is_complete, time_ms};
 
 const INCOMPLETE_KEPT: usize = 3;
 
 /// The newest backups that are kept even if the disk is too full for the next one.
 const KEPT_MIN: usize = 2;
 
-/// How far the clocks of the machines may differ.
-const CLOCK_SKEW_MS: i64 = 600_000;
+/// With wrong clocks, the history can have this many times `keep` backups.
+const HISTORY_FACTOR_MAX: usize = 3;
 
 /// The size of each backup, by its name.
 pub(crate) type Files = BTreeMap<String, u64>;
 
-/// Names that sort after this one are from the future.
-fn latest_plausible_name(now_ms: i64) -> String {
-    file_name(now_ms + CLOCK_SKEW_MS, true)
+/// `--backup-interval`, and how many complete backups stay.
+#[derive(Clone, Copy)]
+pub(crate) struct Policy {
+    pub(crate) interval: Duration,
+    pub(crate) keep: usize,
 }
 
-/// The newest backup that is not from the future.
-pub(crate) fn newest(files: &Files, now_ms: i64) -> Option<&String> {
-    let (name, _) = files.range(..=latest_plausible_name(now_ms)).next_back()?;
-    Some(name)
+pub(crate) fn newest(files: &Files) -> Option<&String> {
+    files.keys().next_back()
 }
 
-/// The names that a retention of `keep` complete backups keeps. Names from the future have a
-/// retention of their own, because it is not known whose clock is wrong.
+/// The names that the policy keeps.
 pub(crate) fn retained<'a>(
     names: impl IntoIterator<Item = &'a String>,
-    keep: usize,
-    now_ms: i64,
+    policy: Policy,
 ) -> BTreeSet<&'a String> {
-    let split = |names: Vec<&'a String>| -> (BTreeSet<_>, BTreeSet<_>) {
-        names.into_iter().partition(|name| is_complete(name))
-    };
-    let limit = latest_plausible_name(now_ms);
-    let (past, future) = names.into_iter().partition(|name| **name <= limit);
-    let mut kept = BTreeSet::new();
-
-    let (complete, mut incomplete) = split(past);
+    let (complete, mut incomplete): (BTreeSet<_>, BTreeSet<_>) =
+        names.into_iter().partition(|name| is_complete(name));
     if let Some(newest_complete) = complete.last() {
         incomplete.retain(|name| name > newest_complete);
     }
-    kept.extend(complete.into_iter().rev().take(keep));
-    kept.extend(incomplete.into_iter().rev().take(INCOMPLETE_KEPT));
 
-    let (complete, incomplete) = split(future);
-    kept.extend(complete.into_iter().rev().take(keep));
+    let mut kept = history(&complete, policy);
+    kept.extend(complete.into_iter().rev().take(policy.keep));
     kept.extend(incomplete.into_iter().rev().take(INCOMPLETE_KEPT));
-
     kept
 }
 
-/// The backups that a machine deletes, the oldest first. `last` stays even if a wrong clock has
-/// given others later names.
-pub(crate) fn expired<'a>(
-    files: &'a Files,
-    keep: usize,
-    last: &str,
-    now_ms: i64,
-) -> Vec<&'a String> {
-    let kept = retained(files.keys(), keep, now_ms);
+/// The first backup of each of the last intervals. If an older backup has a later time than a newer
+/// one, a clock was wrong. That interval then stays without being counted.
+fn history<'a>(names: &BTreeSet<&'a String>, policy: Policy) -> BTreeSet<&'a String> {
+    let mut seen = BTreeSet::new();
+    let mut firsts = Vec::new();
+    for &name in names {
+        let interval = time_ms(name) / millis(policy.interval).max(1);
+        if seen.insert(interval) {
+            firsts.push((interval, name));
+        }
+    }
+
+    let mut kept = BTreeSet::new();
+    let mut counted = 0;
+    let mut earliest = i64::MAX;
+    for (interval, name) in firsts.into_iter().rev() {
+        if counted == policy.keep || kept.len() / HISTORY_FACTOR_MAX == policy.keep {
+            break;
+        }
+        kept.insert(name);
+        if interval < earliest {
+            earliest = interval;
+            counted += 1;
+        }
+    }
+    kept
+}
+
+/// The backups that a machine deletes, the oldest first. `last` stays, because 0.5.0 can have given it
+/// an early name.
+pub(crate) fn expired<'a>(files: &'a Files, policy: Policy, last: &str) -> Vec<&'a String> {
+    let kept = retained(files.keys(), policy);
     files
         .keys()
         .filter(|name| !kept.contains(name) && *name != last)
@@ -80,48 +100,56 @@ pub(crate) fn expired<'a>(
 
 /// The backups that a full disk may lose, the oldest first, until `lacking_bytes` are free.
 /// `None` if all of them together are too small, so that nothing is deleted in vain.
-pub(crate) fn expendable(files: &Files, lacking_bytes: u64, now_ms: i64) -> Option<Vec<&String>> {
-    let old = expired(files, KEPT_MIN, "", now_ms);
+pub(crate) fn expendable(files: &Files, lacking_bytes: u64) -> Option<Vec<&String>> {
+    let mut old = Vec::from_iter(files.keys().filter(|name| is_complete(name)));
+    old.truncate(old.len().saturating_sub(KEPT_MIN));
+
     let bytes: u64 = old.iter().map(|&name| files[name]).sum();
     (bytes >= lacking_bytes).then_some(old)
 }
 
 #[cfg(test)]
 mod tests {
-    use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
-
     use super::*;
+    use crate::names::next_name;
 
-    const DAY_MS: i64 = 86_400_000;
-    const NOW_MS: i64 = 20 * DAY_MS;
+    const MINUTE_MS: i64 = 60_000;
 
-    /// Backups of 10 bytes, from days such as `1 2 3i`. An `i` marks an incomplete backup.
-    fn files(days: &str) -> Files {
-        let file = |word: &str| {
-            let day: i64 = word.trim_end_matches('i').parse().unwrap();
-            (file_name(day * DAY_MS, !word.ends_with('i')), 10)
-        };
-        days.split_whitespace().map(file).collect()
+    /// Backups of 10 bytes, saved in this order at minutes such as `1 2 3i`. An `i` marks an incomplete one.
+    fn files(minutes: &str) -> Files {
+        let mut files = Files::new();
+        for word in minutes.split_whitespace() {
+            let minute: i64 = word.trim_end_matches('i').parse().unwrap();
+            files.insert(
+                next_name(files.keys(), minute * MINUTE_MS, !word.ends_with('i')),
+                10,
+            );
+        }
+        files
     }
 
     #[test]
-    fn retention_of_two_deletes_the_oldest_of_each_kind() {
-        for (present, last_day, deleted) in [
-            ("1 2", 2, ""),
-            ("1 2 3 4", 4, "1 2"),
-            ("1 2 3 4", 1, "2"),
-            ("1 2 3i 4i 5i 6i", 2, "3i"),
-            ("1 2i 3 4i", 3, "2i"),
-            // Backups from the future do not replace present ones.
-            ("1 2 3 30 31 32", 3, "1 30"),
-            ("1i 30", 30, ""),
+    fn two_intervals_of_ten_minutes_stay() {
+        let policy = Policy {
+            interval: Duration::from_secs(600),
+            keep: 2,
+        };
+
+        for (case, present, deleted) in [
+            ("nothing is old", "10 20", &[][..]),
+            ("usual", "10 20 30 40", &[10, 20]),
+            ("incomplete", "10 20 30i 40i 50i 60i", &[30]),
+            ("complete again", "10 20i 30 40i", &[20]),
+            ("burst", "10 20 21 22 23 24", &[21, 22]),
+            ("a clock was ahead", "10 20 900 30", &[10]),
+            ("its backup gets old", "900 30 40", &[900]),
+            ("a clock is behind", "500 510 10", &[]),
         ] {
-            let last = file_name(last_day * DAY_MS, true);
-            assert_eq!(
-                expired(&files(present), 2, &last, NOW_MS),
-                Vec::from_iter(files(deleted).keys()),
-                "{present}"
-            );
+            let files = files(present);
+            let minutes = expired(&files, policy, "")
+                .into_iter()
+                .map(|name| time_ms(name) / MINUTE_MS);
+            assert_eq!(Vec::from_iter(minutes), deleted, "{case}");
         }
     }
 
@@ -134,37 +162,8 @@ mod tests {
             ("1 2 3 4", 20, Some(2)),
             ("1 2 3 4", 21, None),
         ] {
-            let count = expendable(&files(present), lacking_bytes, NOW_MS).map(|old| old.len());
+            let count = expendable(&files(present), lacking_bytes).map(|old| old.len());
             assert_eq!(count, expected, "{present}");
-        }
-    }
-
-    #[test]
-    fn newest_backup_is_not_from_the_future() {
-        assert_eq!(newest(&files("1 2i 30"), NOW_MS), files("2i").keys().next());
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig {
-            rng_seed: RngSeed::Fixed(1),
-            ..ProptestConfig::default()
-        })]
-
-        #[test]
-        fn newest_complete_backups_stay_whatever_the_clock_says(
-            backups in vec((0..40_i64, any::<bool>()), 0..20),
-            keep in 1..5_usize,
-            now_ms in 0..50 * DAY_MS,
-        ) {
-            let file = |(day, is_complete)| (file_name(day * DAY_MS, is_complete), 1);
-            let files = Files::from_iter(backups.into_iter().map(file));
-            let complete = || files.keys().rev().filter(|name| is_complete(name));
-
-            let deleted = expired(&files, keep, "", now_ms);
-            prop_assert!(complete().take(keep).all(|name| !deleted.contains(&name)));
-
-            let deleted = expendable(&files, 0, now_ms).unwrap();
-            prop_assert!(complete().take(2).all(|name| !deleted.contains(&name)));
         }
     }
 }

@@ -7,6 +7,7 @@
 )]
 
 mod auth;
+mod buckets;
 mod check;
 mod cluster_files;
 mod completions;

@@ -20,10 +20,12 @@ pub(crate) enum AddressError {
     #[error("the endpoint must begin with https:// or http://")]
     Endpoint,
     #[error(
-        "the parameters of a bucket are region=NAME, endpoint=URL, ca-file=FILE and \
-         virtual-host=true"
+        "the parameters of a bucket are region=NAME, endpoint=URL, ca-file=FILE, \
+         virtual-host=true and instance-role=true"
     )]
     Parameter,
+    #[error("instance-role=true has no effect with KEY:SECRET@: remove one of them")]
+    KeysAndRole,
 }
 
 /// A bucket, and how to reach it. No error and no output has its secret.
@@ -37,6 +39,8 @@ pub(crate) struct Address {
     /// Empty, or with a slash at its end.
     pub(super) prefix: String,
     pub(super) credentials: Option<(String, String)>,
+    /// Whether the metadata service of the machine may be asked for credentials.
+    pub(super) uses_instance_role: bool,
     pub(super) region: Option<String>,
     /// `None` for Amazon S3.
     pub(super) endpoint: Option<Url>,
@@ -64,7 +68,8 @@ impl Address {
                     .filter(|url| ["http", "https"].contains(&url.scheme()));
                 self.endpoint = Some(url.ok_or(AddressError::Endpoint)?);
             }
-            ("virtual-host", "true") => self.is_virtual_host = true,
+            ("virtual-host", "true" | "false") => self.is_virtual_host = value == "true",
+            ("instance-role", "true" | "false") => self.uses_instance_role = value == "true",
             ("ca-file", _) => self.ca_file = Some(value.into()),
             _ => return Err(AddressError::Parameter),
         }
@@ -93,7 +98,11 @@ impl FromStr for Address {
         let mut credentials = None;
         // A secret can have slashes, which a parser of URLs would take for the path.
         if let Some((user, place)) = rest.rsplit_once('@') {
-            let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
+            let decode = |text| {
+                percent_decode_str(catena_text::trim(text))
+                    .decode_utf8_lossy()
+                    .into_owned()
+            };
             let (key, secret) = user.split_once(':').ok_or(AddressError::Form)?;
             credentials = Some((decode(key), decode(secret)));
             rest = place;
@@ -111,6 +120,7 @@ impl FromStr for Address {
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
             credentials,
+            uses_instance_role: false,
             region: None,
             endpoint: None,
             is_virtual_host: false,
@@ -119,6 +129,9 @@ impl FromStr for Address {
 
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             address.set(&name, &value)?;
+        }
+        if address.uses_instance_role && address.credentials.is_some() {
+            return Err(AddressError::KeysAndRole);
         }
         Ok(address)
     }

@@ -1,18 +1,21 @@
 //! [`Bucket`]: lists and downloads backups. [`Destination`]: uploads them, and applies the retention.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use anyhow::{Context, Result, anyhow, bail};
 use catena_app::App;
 use catena_client::request;
-use catena_util::{hex, now_ms};
+use catena_util::hex;
 use ring::digest::{SHA256, digest};
 
 use super::{Address, encryption, s3::Client};
 use crate::{
     blocking,
-    names::{is_backup, is_complete},
-    retention::retained,
+    names::{is_backup, is_complete, time_ms},
+    retention::{Policy, retained},
     service,
 };
 
@@ -75,9 +78,9 @@ fn select<'a>(objects: &'a [Object], name: &str) -> Result<&'a Object, SelectErr
 }
 
 /// The names of the objects of `store` that the retention does not keep.
-fn expired<'a>(objects: &'a [Object], store: &str, keep: usize, now_ms: i64) -> Vec<&'a str> {
+fn expired<'a>(objects: &'a [Object], store: &str, policy: Policy) -> Vec<&'a str> {
     let own = objects.iter().filter(|object| object.store == store);
-    let kept = retained(own.clone().map(|object| &object.file), keep, now_ms);
+    let kept = retained(own.clone().map(|object| &object.file), policy);
     own.filter(|object| !kept.contains(&object.file))
         .map(|object| object.name.as_str())
         .collect()
@@ -97,14 +100,22 @@ impl Bucket {
         })
     }
 
-    /// The backups of each store, the oldest first. Other objects are left out.
+    /// The backups of each store, the oldest first. The store with the newest backup comes last. Other objects
+    /// are left out.
     pub(crate) async fn list(&self) -> Result<Vec<Object>> {
         let objects = self
             .client
             .list()
             .await
             .with_context(|| format!("cannot list {}", self.address))?;
-        Ok(objects.into_iter().filter_map(Object::parse).collect())
+        let mut objects = Vec::from_iter(objects.into_iter().filter_map(Object::parse));
+
+        let mut last_times = BTreeMap::new();
+        for object in &objects {
+            last_times.insert(object.store.clone(), time_ms(&object.file));
+        }
+        objects.sort_by_key(|object| last_times[&object.store]);
+        Ok(objects)
     }
 
     /// Copies a backup to a new file. `name` can be [`LATEST`].
@@ -123,10 +134,18 @@ pub(crate) struct Destination {
     pub(crate) bucket: Bucket,
     /// Public keys of age, separated by commas; empty for no encryption.
     pub(crate) recipients: String,
-    pub(crate) keep: usize,
+    pub(crate) policy: Policy,
 }
 
 impl Destination {
+    /// The last file in the folder of this store; empty if it has none.
+    pub(crate) async fn newest_file(&self, app: &App) -> Result<String> {
+        let store = store_id(app).await?;
+        let mut objects = self.bucket.list().await?.into_iter();
+        let last = objects.rfind(|object| object.store == store);
+        Ok(last.map(|object| object.file).unwrap_or_default())
+    }
+
     /// Uploads the backup at `path` under the name `file`, unless the bucket has it. Old backups are deleted
     /// only when the bucket lists the new one. `work` is a folder for the encrypted copy.
     pub(crate) async fn store(
@@ -168,7 +187,7 @@ impl Destination {
     /// An object that cannot be deleted does not keep the others.
     async fn prune(&self, objects: &[Object], store: &str, uploaded: &str) -> Result<()> {
         let Bucket { address, client } = &self.bucket;
-        let mut names = expired(objects, store, self.keep, now_ms());
+        let mut names = expired(objects, store, self.policy);
         names.retain(|name| *name != uploaded);
 
         let mut failures = Vec::new();
@@ -242,6 +261,10 @@ mod tests {
     #[test]
     fn store_deletes_only_its_own_backups() {
         let objects = objects(&["0000000a/README", OLD, NEW, INCOMPLETE, FOREIGN]);
-        assert_eq!(expired(&objects, "0000000a", 1, 0), [OLD]);
+        let policy = Policy {
+            interval: Default::default(),
+            keep: 1,
+        };
+        assert_eq!(expired(&objects, "0000000a", policy), [OLD]);
     }
 }

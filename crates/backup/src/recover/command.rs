@@ -51,6 +51,15 @@ pub struct RecoverOptions {
     pub(super) connection: Connection,
 }
 
+/// The arguments, and the unpacked backup.
+pub(super) struct Recovery<'a> {
+    pub(super) options: &'a RecoverOptions,
+    pub(super) snapshot: PathBuf,
+    /// The backup, in words.
+    pub(super) origin: String,
+    pub(super) modules: &'a [&'static dyn Module],
+}
+
 /// Shows, previews or makes the changes.
 #[tokio::main(flavor = "current_thread")]
 pub async fn recover(
@@ -67,11 +76,19 @@ pub async fn recover(
         let snapshot = work.path().join(STORE_FILE);
         let origin = format!("the backup of {}", time(manifest.created_ms));
         print_to_stderr(format_args!("reading {origin}"));
+
+        let recovery = Recovery {
+            options,
+            snapshot,
+            origin,
+            modules,
+        };
         if let Some(prefix) = &options.prefix {
-            keys::recover(options, &snapshot, prefix).await?;
+            keys::recover(&recovery, prefix).await?;
         }
-        if let Some(name) = &options.document {
-            document::recover(options, &snapshot, name, &origin, modules).await?;
+        if let Some(given) = &options.document {
+            let name = document::parse_name(&recovery, given)?;
+            document::recover(&recovery, &name).await?;
         }
         Ok(ExitCode::SUCCESS)
     })

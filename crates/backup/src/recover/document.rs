@@ -1,33 +1,37 @@
 //! Recovers one configuration document. It is published as a new version, so it passes the usual checks,
 //! and its history stays.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use catena_app::module::{Module, command_author, config_center, main_name};
+use catena_app::module::{command_author, config_center, main_name};
 use catena_client::{Kv, request};
 use catena_member_cli::snapshot;
 use catena_registry::config::{Change, DocumentName, ExpectedVersion, Meta};
 use catena_terminal::{print, print_content};
 use similar::TextDiff;
 
-use super::{RecoverOptions, command::NOT_APPLIED};
+use super::command::{NOT_APPLIED, Recovery};
 
-pub(super) async fn recover(
-    options: &RecoverOptions,
-    snapshot: &Path,
-    given: &str,
-    origin: &str,
-    modules: &[&'static dyn Module],
-) -> Result<()> {
+pub(super) fn parse_name(recovery: &Recovery<'_>, given: &str) -> Result<DocumentName> {
     let (app, doc) = given
         .split_once('/')
         .context("--document takes APP/NAME, such as gateway/routes.yaml")?;
-    let name = DocumentName::new(
-        options.connection.namespace(),
-        main_name(modules, app).unwrap_or(app),
+    let app = main_name(recovery.modules, app).unwrap_or(app);
+    Ok(DocumentName::new(
+        recovery.options.connection.namespace(),
+        app,
         doc,
-    )?;
+    )?)
+}
+
+pub(super) async fn recover(recovery: &Recovery<'_>, name: &DocumentName) -> Result<()> {
+    let Recovery {
+        options,
+        snapshot,
+        origin,
+        modules,
+    } = recovery;
     let [content_key, meta_key] = name.keys();
 
     let saved = |key: &str| {
@@ -74,7 +78,7 @@ pub(super) async fn recover(
 
     let author = command_author(&store, address.tls.cert.as_ref()).await?;
     let center = config_center(Arc::new(store), modules, None).acting_as(author);
-    let published = center.publish(&name, change, ExpectedVersion::Any).await?;
+    let published = center.publish(name, change, ExpectedVersion::Any).await?;
     print(&format!("{name}: version {}", published.version));
     Ok(())
 }

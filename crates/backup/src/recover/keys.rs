@@ -1,19 +1,24 @@
 //! Recovers the keys with a prefix.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use catena_api::KeyValue;
+use catena_app::auth::Accounts;
 use catena_client::{
     Kv,
     pb::TxnRequest,
     request::{self, Operation},
 };
 use catena_member_cli::snapshot;
-use catena_terminal::print;
+use catena_terminal::{print, print_to_stderr};
 
-use super::{RecoverOptions, command::NOT_APPLIED};
+use super::{
+    command::{NOT_APPLIED, Recovery},
+    document,
+    owner::Owner,
+};
 
 /// A transaction stays below the default limits of a store: 128 operations and 1.5 MiB.
 const BATCH_KEYS_MAX: usize = 100;
@@ -29,8 +34,8 @@ enum Action {
     Delete,
     /// The key is not in the backup, and `--delete` is not given.
     Keep,
-    /// The key has a lease, so it belongs to a process.
-    Skip,
+    /// The key stays as it is, for this reason.
+    Skip(&'static str),
 }
 
 struct Change {
@@ -42,7 +47,10 @@ struct Change {
     seen_at: i64,
 }
 
-pub(super) async fn recover(options: &RecoverOptions, snapshot: &Path, prefix: &str) -> Result<()> {
+pub(super) async fn recover(recovery: &Recovery<'_>, prefix: &str) -> Result<()> {
+    let Recovery {
+        options, snapshot, ..
+    } = recovery;
     let saved = snapshot::keys(snapshot, prefix.as_bytes())?;
     ensure!(
         !saved.is_empty(),
@@ -63,13 +71,24 @@ pub(super) async fn recover(options: &RecoverOptions, snapshot: &Path, prefix: &
     for change in &changes {
         print(&describe(change));
     }
-    changes.retain(|change| !matches!(change.action, Action::Keep | Action::Skip));
+    changes.retain(|change| !matches!(change.action, Action::Keep | Action::Skip(_)));
+
+    let restores_account = |change: &Change| {
+        change.value.is_some() && matches!(Owner::of(&change.key), Owner::Account { .. })
+    };
+    if changes.iter().any(restores_account) {
+        print_to_stderr(
+            "warning: accounts get the passwords and scopes of the backup, so access that you have \
+             ended since can return; their tokens stay revoked",
+        );
+    }
 
     if changes.is_empty() {
         print("there is nothing to change");
     } else if options.apply {
-        apply(&store, &changes).await?;
-        print(&format!("changed keys: {}", changes.len()));
+        let count = changes.len();
+        apply(recovery, Arc::new(store), changes).await?;
+        print(&format!("changed keys: {count}"));
     } else {
         print(NOT_APPLIED);
     }
@@ -107,13 +126,20 @@ fn compare(saved: &Keys, present: &Keys, deletes: bool) -> Vec<Change> {
         let new = present.get(key).map(KeyValue::view);
         let has_lease = old.iter().chain(&new).any(|pair| pair.lease != 0);
 
-        let action = match (&old, &new) {
-            (Some(old), Some(new)) if old.value == new.value => continue,
-            _ if has_lease => Action::Skip,
-            (Some(_), Some(_)) => Action::Replace,
-            (Some(_), None) => Action::Create,
-            (None, _) if deletes => Action::Delete,
-            (None, _) => Action::Keep,
+        let action = match (&old, &new, Owner::of(key)) {
+            (Some(old), Some(new), _) if old.value == new.value => continue,
+            (Some(old), Some(new), Owner::Account { .. })
+                if Accounts::are_equivalent(&old.value, &new.value) =>
+            {
+                continue;
+            }
+            _ if has_lease => Action::Skip("it has a lease"),
+            (.., Owner::Catena(reason)) => Action::Skip(reason),
+            (Some(_), Some(_), _) => Action::Replace,
+            (Some(_), None, _) => Action::Create,
+            _ if !deletes => Action::Keep,
+            (.., Owner::Document(_)) => Action::Skip("`catena ctl config rm` deletes a document"),
+            _ => Action::Delete,
         };
         changes.push(Change {
             action,
@@ -132,11 +158,46 @@ fn describe(change: &Change) -> String {
         Action::Replace => format!("replace {key}"),
         Action::Delete => format!("delete  {key}"),
         Action::Keep => format!("keep    {key} (it is not in the backup)"),
-        Action::Skip => format!("skip    {key} (it has a lease)"),
+        Action::Skip(reason) => format!("skip    {key} ({reason})"),
     }
 }
 
-async fn apply(store: &dyn Kv, changes: &[Change]) -> Result<()> {
+/// Changes accounts and documents as their own commands do. Documents come last, because they can be refused.
+async fn apply(recovery: &Recovery<'_>, store: Arc<dyn Kv>, changes: Vec<Change>) -> Result<()> {
+    let mut copies = Vec::new();
+    let mut documents = Vec::new();
+
+    for change in changes {
+        match Owner::of(&change.key) {
+            Owner::Account { namespace, name } => {
+                let accounts = Accounts::new(store.clone(), namespace);
+                let changed = match &change.value {
+                    Some(value) => accounts.recover(name, value).await,
+                    None => accounts.delete(name).await.map(drop),
+                };
+                changed.with_context(|| format!("cannot change the account {name:?}"))?;
+            }
+            Owner::Document(name) => documents.push(name),
+            Owner::Application | Owner::Catena(_) => copies.push(change),
+        }
+    }
+    copy(&*store, &copies).await?;
+
+    let mut refused = 0;
+    for name in documents {
+        if let Err(error) = document::recover(recovery, &name).await {
+            print_to_stderr(format_args!("cannot recover {name}: {error:#}"));
+            refused += 1;
+        }
+    }
+    ensure!(
+        refused == 0,
+        "documents that are not recovered: {refused}; all other keys are"
+    );
+    Ok(())
+}
+
+async fn copy(store: &dyn Kv, changes: &[Change]) -> Result<()> {
     let mut done = 0;
     while done < changes.len() {
         let txn = next_batch(&changes[done..]);
@@ -192,6 +253,20 @@ mod tests {
         Keys::from([(b"key".to_vec(), pair.encode())])
     }
 
+    /// Y4.
+    #[test]
+    fn revocations_and_versions_are_never_deleted() {
+        for name in [
+            "/auth/v1/default/revoked/id",
+            "/certificates/v1/locked-out/id",
+            "/config-history/v1/default/shop/app.yaml/2",
+        ] {
+            let present = key("a", 0).into_values().map(|pair| (name.into(), pair));
+            let changes = compare(&Keys::new(), &present.collect(), true);
+            assert!(matches!(changes[0].action, Action::Skip(_)), "{name}");
+        }
+    }
+
     #[test]
     fn only_different_keys_without_a_lease_are_changed() {
         for (saved, present, deletes, expected) in [
@@ -200,8 +275,18 @@ mod tests {
             (key("a", 0), Keys::new(), false, Some(Action::Create)),
             (Keys::new(), key("b", 0), false, Some(Action::Keep)),
             (Keys::new(), key("b", 0), true, Some(Action::Delete)),
-            (Keys::new(), key("b", 7), true, Some(Action::Skip)),
-            (key("a", 7), Keys::new(), false, Some(Action::Skip)),
+            (
+                Keys::new(),
+                key("b", 7),
+                true,
+                Some(Action::Skip("it has a lease")),
+            ),
+            (
+                key("a", 7),
+                Keys::new(),
+                false,
+                Some(Action::Skip("it has a lease")),
+            ),
         ] {
             let change = compare(&saved, &present, deletes).pop();
             assert_eq!(change.map(|change| change.action), expected);

@@ -3,5 +3,6 @@
 mod command;
 mod document;
 mod keys;
+mod owner;
 
 pub use command::{RecoverOptions, recover};

@@ -52,6 +52,10 @@ const OF_PROCESSES: [&str; 7] = [
 /// that nobody starts again raises an alert.
 const OF_MACHINES: [&str; 3] = ["backups/", "collectors/", "alerts/incidents"];
 
+const ACCESS_RETURNS: &str = "warning: access that was ended after this backup returns, such as deleted \
+    accounts and users, old passwords and revoked tokens: end it again. If the machines have kept their \
+    audit logs, `catena ctl audit --since TIME` lists those changes";
+
 /// Arguments of `catena backup restore`, apart from those of `catena run`.
 #[derive(clap::Args, Debug)]
 pub struct RestoreOptions {
@@ -177,6 +181,7 @@ pub(super) async fn restore_member(
         "restored the member in {data_dir}; the cluster's id is {id:x}, which must be the same on \
          all machines"
     ));
+    print_to_stderr(ACCESS_RETURNS);
     old.iter().for_each(|path| print_old(path));
     Ok(())
 }

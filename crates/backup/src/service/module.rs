@@ -11,16 +11,14 @@ use catena_app::{
 };
 use tempfile::TempDir;
 
-use super::{
-    peers, routes,
-    schedule::{Policy, Scheduler},
-};
+use super::{peers, routes, schedule::Scheduler};
 use crate::{
     archive::Manifest,
     bucket::{self, Address, Bucket, Destination},
     databases::{self, Configured, Databases},
     directory::Directory,
     records::SERVICE,
+    retention::Policy,
     save::{Snapshots, Sources},
 };
 
@@ -133,7 +131,10 @@ fn destination(settings: &ModuleSettings) -> anyhow::Result<Option<Destination>>
     Ok(Some(Destination {
         bucket: Bucket::open(&url)?,
         recipients: settings.get(&ENCRYPT_TO),
-        keep,
+        policy: Policy {
+            interval: catena_text::duration(&settings.get(&INTERVAL)).unwrap_or_default(),
+            keep,
+        },
     }))
 }
 

@@ -1,11 +1,13 @@
 //! The scheduled backups: [`plan`] decides, and [`scheduler`] carries the decisions out.
 
+mod age;
 mod failures;
 mod plan;
 mod scheduler;
 #[cfg(test)]
+mod simulation;
+#[cfg(test)]
 mod tests;
 mod transfer;
 
-pub(super) use plan::Policy;
 pub(super) use scheduler::Scheduler;

@@ -3,9 +3,9 @@
 //!
 //! | step | rule | decided by |
 //! |---|---|---|
-//! | save | when a backup [is due](is_due), one of the instances with the most databases saves it | [`Saves`] |
+//! | save | when the last backup [is old](Age) or [not enough](is_due_early), one of the instances with the most databases saves it | [`Saves`] |
 //! | link | `latest.tar.gz` names the last complete backup | [`link_target`] |
-//! | delete | each machine keeps the newest `--backup-keep` backups | [`retention`] |
+//! | delete | each machine keeps the history of `--backup-keep` | [`retention`] |
 //! | copy | each machine fetches one backup that it lacks, the newest first | [`Copies`] |
 //! | upload | the bucket gets the newest backup | [`Uploads`] |
 //! | report | the failures of the last four steps raise an alert | [`Problems`] |
@@ -25,13 +25,16 @@ use std::{
 
 use catena_util::millis;
 
-use super::failures::Failures;
+use super::{
+    age::{Age, Now},
+    failures::Failures,
+};
 use crate::{
     archive::Manifest,
     databases::Databases,
-    names::{file_name, is_backup, is_complete},
+    names::{is_backup, is_complete, time_ms},
     records::{Instance, Problem, Reports, Schedule},
-    retention::{self, Files},
+    retention::{self, Files, Policy},
 };
 
 /// After its start, an instance lets services claim their databases, and other instances appear.
@@ -47,21 +50,8 @@ const FULLNESS_CHECK_PAUSE: Duration = Duration::from_secs(4);
 /// for some seconds.
 const COPY_ATTEMPTS: u32 = 3;
 
-/// `--backup-interval` and `--backup-keep`.
-#[derive(Clone, Copy)]
-pub(crate) struct Policy {
-    pub(crate) interval: Duration,
-    pub(crate) keep: usize,
-}
-
-/// The time of a decision.
-#[derive(Clone, Copy)]
-pub(super) struct Now {
-    /// Milliseconds since 1970, for the age of backups.
-    pub(super) wall_ms: i64,
-    /// The monotonic time since the start of the instance, for pauses.
-    pub(super) uptime: Duration,
-}
+/// The date of the last backup is corrected if it is wrong by more than this.
+const DATE_ERROR_MS_MAX: u64 = 10_000;
 
 /// The state of the system at the start of a round.
 pub(super) struct State {
@@ -78,7 +68,7 @@ pub(super) enum Verdict {
     LeaveToOther,
     /// No running instance has one of the databases.
     WaitForDatabase,
-    /// The instance has just started or failed, or the last backup has the name of this second.
+    /// The instance has just started or failed.
     Pause,
 }
 
@@ -87,6 +77,10 @@ pub(super) enum Verdict {
 pub(super) struct Saves {
     /// Since when this instance should save, while a database is missing.
     lacks_since: Option<Duration>,
+    /// Of the schedule's last backup, of the newest incomplete one, and of the newest on this machine.
+    last_age: Age,
+    incomplete_age: Age,
+    own_age: Age,
     fullness_checked_at: Duration,
     failures: Failures,
 }
@@ -105,7 +99,17 @@ impl Saves {
         // The wait for a database begins anew, unless this round also finds one missing.
         let lacks_since = self.lacks_since.take().unwrap_or(now.uptime);
 
-        if !is_due(state, &schedule, policy, now) {
+        let age = self
+            .last_age
+            .measure(&schedule.file, schedule.since_ms, now);
+        let incomplete = state
+            .reports
+            .files()
+            .filter(|name| !is_complete(name))
+            .max();
+        let has_recent_incomplete = is_recent(&mut self.incomplete_age, incomplete, policy, now);
+
+        if age < policy.interval && !is_due_early(state, &schedule) {
             return Verdict::NotDue;
         }
 
@@ -119,25 +123,35 @@ impl Saves {
             self.lacks_since = Some(lacks_since);
 
             // Once the failure is recorded, one incomplete backup in each interval is enough.
-            let is_covered =
-                schedule.failure.is_some() && has_recent_incomplete(&state.reports, policy, now);
+            let is_covered = schedule.failure.is_some() && has_recent_incomplete;
             if now.uptime < lacks_since + DATABASE_WAIT || is_covered {
                 return Verdict::WaitForDatabase;
             }
         }
 
-        let is_name_taken = file_name(now.wall_ms, true) == schedule.file;
-        if now.uptime < START_DELAY || self.failures.must_wait(now.uptime) || is_name_taken {
+        if now.uptime < START_DELAY || self.failures.must_wait(now.uptime) {
             return Verdict::Pause;
         }
         Verdict::Save
     }
 
+    /// The date of the last backup, if this machine has saved it and its clock has been set since. The
+    /// health checks have only that date, so they would otherwise alert too early or too late.
+    pub(super) fn corrected_date(
+        &mut self,
+        last: &Schedule,
+        own: &Instance,
+        now: Now,
+    ) -> Option<i64> {
+        let date_ms = now.wall_ms - millis(self.last_age.measure(&last.file, last.since_ms, now));
+        let is_wrong = date_ms.abs_diff(last.since_ms) > DATE_ERROR_MS_MAX;
+        (is_wrong && last.machine == own.machine).then_some(date_ms)
+    }
+
     /// Whether to save now if the store turns out to be full. Instances cannot coordinate through a
     /// full store, so each then saves when its own newest backup is older than the interval.
     pub(super) fn decide_alone(&mut self, files: &Files, policy: Policy, now: Now) -> bool {
-        let interval_ago = file_name(now.wall_ms - millis(policy.interval), true);
-        let is_due = retention::newest(files, now.wall_ms).is_none_or(|name| *name < interval_ago);
+        let is_due = !is_recent(&mut self.own_age, retention::newest(files), policy, now);
         let has_just_checked = now.uptime < self.fullness_checked_at + FULLNESS_CHECK_PAUSE;
         if !is_due || has_just_checked || self.failures.must_wait(now.uptime) {
             return false;
@@ -162,22 +176,20 @@ impl Saves {
     }
 }
 
-fn is_due(state: &State, last: &Schedule, policy: Policy, now: Now) -> bool {
+/// Whether a backup is due before the end of the interval.
+fn is_due_early(state: &State, last: &Schedule) -> bool {
     let has_failed = last.failure.is_some();
-    let is_old = now.wall_ms.abs_diff(last.since_ms) >= millis(policy.interval).unsigned_abs();
     let is_on_no_machine = state.reports.holders(&last.file).next().is_none();
 
     let mut required = state.databases.required.keys();
     let lacks_new_database = required.any(|service| !last.databases.contains(service));
 
-    has_failed || is_old || is_on_no_machine || lacks_new_database
+    has_failed || is_on_no_machine || lacks_new_database
 }
 
-fn has_recent_incomplete(reports: &Reports, policy: Policy, now: Now) -> bool {
-    let interval_ago = file_name(now.wall_ms - millis(policy.interval), false);
-    reports
-        .files()
-        .any(|name| !is_complete(name) && *name > interval_ago)
+fn is_recent(age: &mut Age, name: Option<&String>, policy: Policy, now: Now) -> bool {
+    let text = name.map_or("", String::as_str);
+    age.measure(text, time_ms(text), now) < policy.interval && name.is_some()
 }
 
 /// The failure if a backup that `machine` has saved is incomplete. If the last complete backup had
@@ -198,8 +210,8 @@ pub(super) fn incompleteness(
 }
 
 /// The schedule's `last` backup, or a later complete one, which a full store could not record.
-pub(super) fn link_target<'a>(files: &'a Files, last: &'a str, now: Now) -> &'a str {
-    match retention::newest(files, now.wall_ms) {
+pub(super) fn link_target<'a>(files: &'a Files, last: &'a str) -> &'a str {
+    match retention::newest(files) {
         Some(newest) if is_complete(newest) => last.max(newest.as_str()),
         Some(_) | None => last,
     }
@@ -228,7 +240,7 @@ impl Copies {
         }
 
         let mut wanted = BTreeSet::from_iter(reports.files().filter(|name| is_backup(name)));
-        let kept = retention::retained(wanted.clone(), policy.keep, now.wall_ms);
+        let kept = retention::retained(wanted.clone(), policy);
         wanted.retain(|name| kept.contains(name) || *name == reports.last_file());
         wanted.retain(|name| !own.contains_key(*name));
         self.failed.retain(|name, _| wanted.contains(name));
@@ -270,7 +282,10 @@ pub(super) struct Uploads {
     /// `None` while the bucket has the newest backup.
     due_at: Option<Duration>,
     /// The last backup that was found in the bucket.
-    uploaded: String,
+    pub(super) uploaded: String,
+    /// The last backup that this instance has saved.
+    saved: String,
+    uploaded_by_others: String,
     failures: Failures,
     /// Why the last attempt has failed.
     problem: Option<String>,
@@ -281,31 +296,53 @@ impl Uploads {
         Self {
             due_at: Some(Duration::ZERO),
             uploaded: String::new(),
+            saved: String::new(),
+            uploaded_by_others: String::new(),
             failures: Failures::default(),
             problem: None,
         }
     }
 
-    /// The backup to upload now.
+    /// The backup to upload now. `last` is that of the schedule, or empty. Other files can be from before
+    /// a restore, and would pass for backups of the restored store.
     pub(super) fn decide<'a>(
         &mut self,
         files: &'a Files,
+        last: &str,
         policy: Policy,
         now: Now,
     ) -> Option<&'a String> {
-        let newest = retention::newest(files, now.wall_ms);
-        let Some(name) = newest.filter(|name| **name != self.uploaded) else {
+        let name = retention::newest(files)?;
+        let is_current = *name == self.saved || (!last.is_empty() && name.as_str() >= last);
+        if !is_current {
+            return None;
+        }
+        if *name == self.uploaded {
             self.due_at = None;
             return None;
-        };
+        }
 
         let due_at = *self.due_at.get_or_insert(now.uptime + policy.interval / 4);
         (now.uptime >= due_at && !self.failures.must_wait(now.uptime)).then_some(name)
     }
 
-    pub(super) fn record_own_backup(&mut self) {
+    pub(super) fn record_own_backup(&mut self, name: &str) {
+        name.clone_into(&mut self.saved);
         self.due_at = Some(Duration::ZERO);
         self.failures = Failures::default();
+    }
+
+    /// Ends the pause after a failure, once for each backup that another instance uploads.
+    pub(super) fn retry_if_others_succeed(&mut self, reports: &Reports) {
+        let newest = reports
+            .instances
+            .values()
+            .map(|other| &other.uploaded)
+            .max();
+        if let Some(newest) = newest.filter(|newest| **newest > self.uploaded_by_others) {
+            newest.clone_into(&mut self.uploaded_by_others);
+            self.failures = Failures::default();
+        }
     }
 
     pub(super) fn record_success(&mut self, name: &str) {
@@ -351,6 +388,7 @@ impl Problems {
         now: Now,
     ) -> Report {
         if found.is_empty() {
+            self.logged = Failures::default();
             // After a restart, a copy can still fail, but not yet often enough for an alert.
             let is_resolved = stored.is_some() && copies.failed.is_empty();
             return if is_resolved {

@@ -15,7 +15,8 @@ use catena_util::{millis, now_ms};
 use tokio::time::sleep;
 
 use super::{
-    plan::{self, Copies, Now, Policy, Problems, Report, Saves, State, Uploads, Verdict},
+    age::Now,
+    plan::{self, Copies, Problems, Report, Saves, State, Uploads, Verdict},
     transfer::{self, CopyOutcome},
 };
 use crate::{
@@ -23,8 +24,9 @@ use crate::{
     bucket::Destination,
     databases::Databases,
     directory,
-    names::{file_name, is_complete},
+    names::{is_complete, next_name},
     records::{Instance, Problem, Records, Reports, SERVICE, Schedule},
+    retention::Policy,
     service::{
         client::url_of,
         full_store,
@@ -63,6 +65,8 @@ pub(in crate::service) struct Scheduler {
     own: Instance,
     /// That record, as the current session has last written it.
     published: Option<Instance>,
+    /// The last name in the store or in the bucket. New backups get later names.
+    newest_elsewhere: String,
 
     saves: Saves,
     copies: Copies,
@@ -91,6 +95,7 @@ impl Scheduler {
             started: Instant::now(),
             own,
             published: None,
+            newest_elsewhere: String::new(),
             saves: Saves::default(),
             copies: Copies::default(),
             uploads: Uploads::new(),
@@ -165,13 +170,16 @@ impl Scheduler {
         // A full store still lists the files that this instance has deleted.
         let mut reports = self.records.read().await?;
         reports.instances.insert(self.own.id(), self.own.clone());
+        self.note_name(reports.files().max().map_or("", String::as_str));
+        self.note_name(reports.last_file());
+        self.uploads.retry_if_others_succeed(&reports);
         let state = State { reports, databases };
 
         // Each step runs even if an earlier one has failed.
         let saved = self.save_if_due(&state, policy, lease).await;
         let mut problems = self.link_and_prune(state.reports.last_file(), policy);
         self.copy_next(&state.reports, policy).await;
-        self.upload_if_due(policy).await;
+        self.upload_if_due(state.reports.last_file(), policy).await;
 
         problems.extend(self.copies.problem());
         problems.extend(self.uploads.problem());
@@ -196,7 +204,13 @@ impl Scheduler {
             self.saves.record_failure(self.now());
         }
 
-        self.upload_if_due(policy).await;
+        self.upload_if_due("", policy).await;
+    }
+
+    fn note_name(&mut self, name: &str) {
+        if name > self.newest_elsewhere.as_str() {
+            name.clone_into(&mut self.newest_elsewhere);
+        }
     }
 
     /// Updates the record of this instance, and writes it to the store if it has changed.
@@ -204,6 +218,7 @@ impl Scheduler {
         let is_here = |service: &&String| databases.find(service, &self.saver.configured).is_some();
         self.own.databases = databases.required.keys().filter(is_here).cloned().collect();
         self.own.files = self.saver.directory.list();
+        self.own.uploaded.clone_from(&self.uploads.uploaded);
 
         let published = self.published.as_ref();
         let has_other_databases = published.is_none_or(|old| old.databases != self.own.databases);
@@ -220,7 +235,7 @@ impl Scheduler {
 
     async fn save_if_due(&mut self, state: &State, policy: Policy, lease: i64) -> Result<()> {
         if self.saves.decide(state, &self.own, policy, self.now()) != Verdict::Save {
-            return Ok(());
+            return self.correct_date(state.reports.schedule.as_ref()).await;
         }
 
         let lock = self.records.lock();
@@ -233,6 +248,19 @@ impl Scheduler {
         // An attempt that seemed to fail, now or earlier, may have taken the lock too.
         lock.release(lease).await?;
         saved
+    }
+
+    async fn correct_date(&mut self, last: Option<&Schedule>) -> Result<()> {
+        if let Some(last) = last
+            && let Some(since_ms) = self.saves.corrected_date(last, &self.own, self.now())
+        {
+            let corrected = Schedule {
+                since_ms,
+                ..last.clone()
+            };
+            self.records.replace_schedule(last, &corrected).await?;
+        }
+        Ok(())
     }
 
     async fn save_with_lock(&mut self, state: &State, policy: Policy, lease: i64) -> Result<()> {
@@ -301,16 +329,18 @@ impl Scheduler {
         if is_complete(&file) {
             self.saver.directory.link_latest(&file)?;
         }
-        self.saver.directory.prune(policy.keep, &file)
+        self.saver.directory.prune(policy, &file)
     }
 
     async fn save_file(&mut self) -> anyhow::Result<(Manifest, String)> {
         let may_delete = self.saves.may_delete();
         let (manifest, path, _work) = self.saver.save(Scope::System, may_delete).await?;
 
-        let name = file_name(manifest.created_ms, manifest.missing.is_empty());
+        let files = self.saver.directory.list();
+        let known = files.keys().chain([&self.newest_elsewhere]);
+        let name = next_name(known, manifest.created_ms, manifest.missing.is_empty());
         directory::publish(&path, &self.saver.directory.path.join(&name))?;
-        self.uploads.record_own_backup();
+        self.uploads.record_own_backup(&name);
         Ok((manifest, name))
     }
 
@@ -318,8 +348,8 @@ impl Scheduler {
     fn link_and_prune(&self, last: &str, policy: Policy) -> Vec<String> {
         let directory = &self.saver.directory;
         let files = directory.list();
-        let linked = directory.link_latest(plan::link_target(&files, last, self.now()));
-        let pruned = directory.prune(policy.keep, last);
+        let linked = directory.link_latest(plan::link_target(&files, last));
+        let pruned = directory.prune(policy, last);
 
         let errors = [linked, pruned].into_iter().filter_map(Result::err);
         errors.map(|error| format!("{error:#}")).collect()
@@ -344,18 +374,21 @@ impl Scheduler {
         }
     }
 
-    async fn upload_if_due(&mut self, policy: Policy) {
+    async fn upload_if_due(&mut self, last: &str, policy: Policy) {
         let Some(destination) = &self.destination else {
             return;
         };
         let files = self.saver.directory.list();
-        let Some(file) = self.uploads.decide(&files, policy, self.now()) else {
+        let Some(file) = self.uploads.decide(&files, last, policy, self.now()) else {
             return;
         };
 
         let upload = transfer::upload(&self.saver, destination, file, files[file]);
         match Box::pin(upload).await {
-            Ok(()) => self.uploads.record_success(file),
+            Ok(newest) => {
+                self.uploads.record_success(file);
+                self.note_name(&newest);
+            }
             Err(error) => {
                 let error = format!("{error:#}");
                 tracing::warn!(

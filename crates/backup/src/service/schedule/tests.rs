@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use super::plan::{Verdict::*, *};
+use super::{
+    age::Now,
+    plan::{Verdict::*, *},
+};
 use crate::{
     archive::Manifest,
     databases::Databases,
     names::file_name,
     records::{Instance, Problem, Reports, Schedule},
-    retention::Files,
+    retention::{Files, Policy},
 };
 
 const POLICY: Policy = Policy {
@@ -107,7 +110,6 @@ fn due_backup_is_saved_by_the_instance_with_the_most_databases() {
         ("last attempt failed", &failed, "a", 20, Save),
         ("no machine has the last", &lost, "a", 20, Save),
         ("new database", &extended, "a", 11, Save),
-        ("name is taken", &extended, "a", 10, Pause),
     ] {
         let verdict = state.verdict(&mut Saves::default(), id, second);
         assert_eq!(verdict, expected, "{case}");
@@ -140,6 +142,25 @@ fn missing_database_gives_one_incomplete_backup_in_each_interval() {
 }
 
 #[test]
+fn date_of_the_last_backup_follows_a_corrected_clock() {
+    let mut saves = Saves::default();
+    let own = Instance {
+        machine: "a".to_owned(),
+        ..Instance::default()
+    };
+    let mut date = |now| saves.corrected_date(healthy().schedule(), &own, now);
+
+    assert_eq!(date(at(20)), None);
+    assert_eq!(
+        date(Now {
+            wall_ms: 930_000,
+            ..at(30)
+        }),
+        Some(910_000)
+    );
+}
+
+#[test]
 fn pause_after_failures_doubles_up_to_five_minutes() {
     let mut saves = Saves::default();
     let mut second = 110;
@@ -160,8 +181,8 @@ fn with_a_full_store_an_instance_follows_its_own_files() {
         (3, files(&[]), false),
         (4, files(&[]), true),
         (7, files(&[]), false),
-        (110, files(&[10]), false),
-        (111, files(&[10]), true),
+        (109, files(&[10]), false),
+        (110, files(&[10]), true),
     ] {
         let saves_now = saves.decide_alone(&own, POLICY, at(second));
         assert_eq!(saves_now, expected, "{second}");
@@ -188,7 +209,7 @@ fn incomplete_backup_names_the_machine_that_had_the_database() {
 fn link_names_the_last_complete_backup() {
     let incomplete = Files::from([(file_name(20_000, false), 1)]);
     for (own, expected) in [(files(&[5]), 10), (files(&[10, 20]), 20), (incomplete, 10)] {
-        assert_eq!(link_target(&own, &name(10), at(30)), name(expected));
+        assert_eq!(link_target(&own, &name(10)), name(expected));
     }
 }
 
@@ -206,7 +227,11 @@ fn machine_copies_the_backups_that_it_would_keep() {
         ),
     ] {
         let state = changed(|state| state.instance("a").files = offered);
-        let wanted = Copies::default().decide(&state.reports, &own, POLICY, at(20));
+        let policy = Policy {
+            interval: Duration::from_secs(1),
+            ..POLICY
+        };
+        let wanted = Copies::default().decide(&state.reports, &own, policy, at(20));
         assert_eq!(wanted, Vec::from_iter(expected.keys().rev()));
     }
 }
@@ -234,10 +259,15 @@ fn own_backup_is_uploaded_at_once_and_a_copy_later() {
     let mut uploads = Uploads::new();
     let is_due = |uploads: &mut Uploads, newest, second| {
         uploads
-            .decide(&files(&[newest]), POLICY, at(second))
+            .decide(&files(&[newest]), &name(0), POLICY, at(second))
             .is_some()
     };
 
+    assert_eq!(
+        uploads.decide(&files(&[0]), "", POLICY, at(0)),
+        None,
+        "from before a restore"
+    );
     assert!(is_due(&mut uploads, 0, 0), "at the start");
     uploads.record_success(&name(0));
     assert!(!is_due(&mut uploads, 0, 50), "the bucket has it");
@@ -248,7 +278,7 @@ fn own_backup_is_uploaded_at_once_and_a_copy_later() {
 
     uploads.record_failure("failed".to_owned(), at(125));
     assert!(!is_due(&mut uploads, 100, 126), "after a failure");
-    uploads.record_own_backup();
+    uploads.record_own_backup(&name(127));
     assert!(is_due(&mut uploads, 127, 127));
 
     assert!(uploads.problem().is_some());

@@ -53,13 +53,13 @@ async fn copy_from(saver: &Saver, holder: &Instance, name: &str, path: &Path) ->
     directory::publish(path, &saver.directory.path.join(name))
 }
 
-/// Uploads the backup unless the bucket has it, and applies the bucket's retention.
+/// Uploads the backup unless the bucket has it, and applies the bucket's retention. Returns the newest file there.
 pub(super) async fn upload(
     saver: &Saver,
     destination: &Destination,
     name: &str,
     bytes: u64,
-) -> Result<()> {
+) -> Result<String> {
     let work = saver.directory.work_folder()?;
     let needs_encrypted_copy = !destination.recipients.is_empty();
     if needs_encrypted_copy {
@@ -70,5 +70,5 @@ pub(super) async fn upload(
     destination
         .store(&saver.app, &path, name, work.path())
         .await?;
-    Ok(())
+    destination.newest_file(&saver.app).await
 }
