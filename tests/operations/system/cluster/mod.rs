@@ -3,6 +3,7 @@
 //! `tests/run system quiet_for_ten_minutes` runs only if it is named.
 
 mod audit;
+mod fault_runs;
 mod faults;
 mod guards;
 mod own_site;
@@ -18,6 +19,8 @@ use self::site::{Orders, Site};
 use crate::TIME_LIMIT;
 
 pub(crate) fn add(suite: &mut Suite) {
+    fault_runs::add(suite);
+
     let mut add =
         |name: &str, test: fn() -> Result<()>| suite.add(format!("cluster::{name}"), test);
     add("looks_after_itself", || {
