@@ -265,7 +265,26 @@ async fn save_in(
         fetched: &[],
         make_room: &|_| Ok(()),
     };
-    sources.save(work).await
+    let (manifest, path) = sources.save(work).await?;
+
+    record_backup(
+        app,
+        &file_name(manifest.created_ms, manifest.missing.is_empty()),
+    )
+    .await;
+    Ok((manifest, path))
+}
+
+/// Writes the audit record of the command.
+async fn record_backup(app: &App, name: &str) {
+    let record = Record {
+        action: "ctl-backup".into(),
+        target: name.into(),
+        ..Record::default()
+    };
+    if let Err(warning) = report_command(&*app.kv(), record).await {
+        print_to_stderr(warning);
+    }
 }
 
 /// A path with the time of the backup, or with a later second if that one is taken.
@@ -306,14 +325,7 @@ async fn export(
         let (name, bytes) = outcome
             .map_err(|error| anyhow!("{machine} has failed: {}", printable(&error.to_string())))?;
 
-        let record = Record {
-            action: "ctl-backup".into(),
-            target: name.as_str().into(),
-            ..Record::default()
-        };
-        if let Err(warning) = report_command(&*app.kv(), record).await {
-            print_to_stderr(warning);
-        }
+        record_backup(app, &name).await;
 
         let path = work.join("download");
         client

@@ -200,7 +200,10 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
         }
         Command::Rm { name } => match accounts.delete(&name).await.map_err(with_causes)? {
             true => crate::print(&format!("{name}: deleted")),
-            false => bail!("there is no account {name:?}; `catena ctl auth ls` lists all accounts"),
+            false => bail!(
+                "there is no account {name:?}; `catena ctl auth ls` lists all accounts, and \
+                 `catena ctl auth revoke --subject` ends the tokens of any name"
+            ),
         },
         Command::Token {
             subject,

@@ -9,7 +9,7 @@ use catena_api::etcd::etcdserverpb::{
 };
 use catena_raft::ProposeError;
 use catena_store::{Command, Identity, Outcome, Request};
-use futures_util::future::join_all;
+use catena_util::task::join_all;
 
 use crate::server::Server;
 

@@ -55,11 +55,12 @@ async fn credentials_come_from_the_url_the_environment_a_file_or_a_role() {
     fs::write(home.path().join("token"), "token").unwrap();
 
     let keys = [
-        ("AWS_ACCESS_KEY_ID", "VARIABLE"),
+        ("AWS_ACCESS_KEY_ID", "VARIABLE\n"),
         ("AWS_SECRET_ACCESS_KEY", "s"),
     ];
     let role = |file| {
         [
+            ("AWS_ACCESS_KEY_ID", ""),
             ("AWS_ROLE_ARN", "arn:aws:iam::1:role/a"),
             ("AWS_WEB_IDENTITY_TOKEN_FILE", file),
         ]
@@ -73,7 +74,16 @@ async fn credentials_come_from_the_url_the_environment_a_file_or_a_role() {
             "Credential=FILE/",
         ),
         ("s3://backups", &role("token"), "Credential=ROLE/"),
-        ("s3://backups", &role("typo"), "cannot read typo"),
+        (
+            "s3://backups?instance-role=true",
+            &role("typo"),
+            "cannot read typo",
+        ),
+        (
+            "s3://backups?instance-role=true",
+            &[("AWS_PROFILE", "typo")],
+            "typo",
+        ),
         (
             "s3://backups?instance-role=true",
             &[],

@@ -51,11 +51,15 @@ pub(super) struct AccountVersion {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) account_hash: Option<String>,
     /// The generation of the subject at the login. 0.5.0 writes the time instead, and 0.4.0 nothing.
-    #[serde(default, rename = "login_ms")]
+    #[serde(default, rename = "login_ms", skip_serializing_if = "is_zero")]
     pub(super) subject_generation: u64,
     /// A recovered account has its old hash, but a new generation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) account_generation: Option<u64>,
+}
+
+fn is_zero(generation: &u64) -> bool {
+    *generation == 0
 }
 
 /// A session with a new refresh token.

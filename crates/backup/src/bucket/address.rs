@@ -21,7 +21,7 @@ pub(crate) enum AddressError {
     Endpoint,
     #[error(
         "the parameters of a bucket are region=NAME, endpoint=URL, ca-file=FILE, \
-         virtual-host=true and instance-role=true"
+         virtual-host=true, instance-role=true, and sse=AES256 or sse=aws:kms"
     )]
     Parameter,
     #[error("instance-role=true has no effect with KEY:SECRET@: remove one of them")]
@@ -47,6 +47,8 @@ pub(crate) struct Address {
     /// Whether the name of the bucket goes into the host of `endpoint`, instead of the path.
     pub(super) is_virtual_host: bool,
     pub(super) ca_file: Option<PathBuf>,
+    /// The encryption that uploads ask the server for, as the policies of some buckets require.
+    pub(super) server_encryption: Option<String>,
 }
 
 impl Address {
@@ -70,6 +72,7 @@ impl Address {
             }
             ("virtual-host", "true" | "false") => self.is_virtual_host = value == "true",
             ("instance-role", "true" | "false") => self.uses_instance_role = value == "true",
+            ("sse", "AES256" | "aws:kms") => self.server_encryption = Some(value.to_owned()),
             ("ca-file", _) => self.ca_file = Some(value.into()),
             _ => return Err(AddressError::Parameter),
         }
@@ -125,6 +128,7 @@ impl FromStr for Address {
             endpoint: None,
             is_virtual_host: false,
             ca_file: None,
+            server_encryption: None,
         };
 
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {

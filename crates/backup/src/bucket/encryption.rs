@@ -60,6 +60,7 @@ pub(super) fn encrypt(recipients: &str, from: &Path, to: &Path) -> Result<()> {
 
 pub(crate) fn decrypt(identity: &Path, from: &Path, to: &Path) -> Result<()> {
     let keys = catena_text::read_file(identity)
+        .map(|text| Vec::from_iter(text.lines().map(str::trim)).join("\n"))
         .and_then(|text| IdentityFile::from_buffer(text.as_bytes()));
     // The flag may have the key itself by mistake, so the error does not repeat it.
     let keys = keys

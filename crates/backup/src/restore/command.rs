@@ -54,7 +54,8 @@ const OF_MACHINES: [&str; 3] = ["backups/", "collectors/", "alerts/incidents"];
 
 const ACCESS_RETURNS: &str = "warning: access that was ended after this backup returns, such as deleted \
     accounts and users, old passwords and revoked tokens: end it again. If the machines have kept their \
-    audit logs, `catena ctl audit --since TIME` lists those changes";
+    audit logs, `catena ctl audit --since TIME` lists those changes. The access tokens of newer accounts \
+    work until they expire, or until `catena ctl auth revoke --subject NAME`";
 
 /// Arguments of `catena backup restore`, apart from those of `catena run`.
 #[derive(clap::Args, Debug)]

@@ -109,6 +109,11 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
         let file = options.tls.cert.as_str();
         let expiry = catena_tls::expiry(Path::new(file));
         checks.extend(expiry.map(|end| Check::certificate((file, ""), end as f64, now_ms())));
+        checks.extend(
+            [file, &options.tls.cacert]
+                .into_iter()
+                .filter_map(not_valid_yet),
+        );
         checks
     };
 
@@ -164,4 +169,13 @@ fn render(checks: &[Check]) -> String {
         }
     }
     text.trim_end().to_owned()
+}
+
+/// A failed check if the certificate in a file is dated in the future.
+fn not_valid_yet(file: &str) -> Option<Check> {
+    let lifetime = catena_tls::lifetime(&std::fs::read_to_string(file).ok()?)?;
+    let advice = "correct the clock of this machine; if it is right, run `catena cluster renew`, or \
+        for ca.pem, replace the CA";
+    let check = Check::new("certificate", file, "is not valid yet").with(State::Failure, advice);
+    (lifetime.start > now_ms() / 1000).then_some(check)
 }

@@ -16,7 +16,7 @@ const COMPARE_HASHES: &str = "start all members, so that a majority can decide; 
     member names those that differ";
 const START_MEMBER: &str = "start the member there, or read its log and check the network; if its \
     data is lost, or from another backup, replace it with `catena cluster replace HOST` or \
-    `catena rebuild`";
+    `catena rebuild`; if it is locked out, run `catena cluster rekey`";
 const FIND_MEMBER: &str = "start the member there, or read its log and check the network";
 const CORRECT_ENDPOINT: &str = "start the member there, open its port in the firewall, or correct \
     --endpoints, and for TLS --cacert, --cert and --key; `catena up` and `catena dev` start a \

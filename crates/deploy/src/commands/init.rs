@@ -103,14 +103,20 @@ pub(super) fn init(dir: &Path, binary: Binary, system: &System, days: u32) -> Re
 
     let directory = folders::create(dir, binary, &description, days, check_by_program)?;
     let admin = directory.admin();
+    let mut about_key = String::new();
     if let Some(identity) = identity {
         replace_private_file(&admin, BACKUP_KEY, &identity)?;
+        let path = admin.join(BACKUP_KEY);
+        about_key = format!(
+            "Keep {} in a password manager too: only this new key decrypts the bucket.\n",
+            path.display()
+        );
     }
 
     let plan = folders::plan(&directory, description, read_token(&directory)?)?;
     Ok(format!(
         "created {}; the certificates of its machines renew themselves\n\n{}\n\n{}\n\n\
-         Do not copy {}: it has the CA's key. To use the cluster as its administrator:\n  \
+         {about_key}Do not copy {}: it has the CA's key. To use the cluster as its administrator:\n  \
          . {}\n  catena status",
         dir.display(),
         instructions::risks(&plan.description),

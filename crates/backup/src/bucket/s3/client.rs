@@ -76,14 +76,17 @@ impl Client {
                 let name = object.key.strip_prefix(prefix).map(str::to_owned);
                 objects.extend(name.zip(object.size));
             }
-            position = Some(match page.contents.pop() {
+            let next = Some(match page.contents.pop() {
+                _ if page.is_truncated == Some(false) => return Ok(objects),
                 _ if !page.next_continuation_token.is_empty() => {
                     ("continuation-token", page.next_continuation_token)
                 }
                 // The server knows only the first version of lists.
-                Some(last) if page.is_truncated => ("marker", last.key),
+                Some(last) if page.is_truncated.is_some() => ("marker", last.key),
                 _ => return Ok(objects),
             });
+            ensure!(next != position, "the server repeats a page of its list");
+            position = next;
         }
         bail!("there are too many objects: give the backups a prefix of their own")
     }
@@ -92,7 +95,11 @@ impl Client {
     pub(in crate::bucket) async fn upload(&self, name: &str, file: &Path) -> Result<()> {
         let connection = self.connect().await?;
         let key = self.key(name);
-        let request = connection.request(Method::POST, &key, &[("uploads", "")]);
+        let mut request = connection.request(Method::POST, &key, &[("uploads", "")]);
+        if let Some(encryption) = &self.address.server_encryption {
+            request = request.header("x-amz-server-side-encryption", encryption);
+        }
+
         let response = connection.send(request, Bytes::new(), CALL_TIMEOUT).await?;
         let Some(Answer::InitiateMultipartUploadResult(upload)) = xml::parse(&response) else {
             bail!(

@@ -1,6 +1,6 @@
 //! [`Connection`]: finds the server of a bucket, and sends signed requests to it.
 
-use std::{env, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use url::Url;
 
 use super::{
-    credentials::{self, Credentials},
+    credentials::{self, Credentials, variable},
     xml::{self, Answer},
 };
 use crate::bucket::Address;
@@ -39,11 +39,14 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) async fn open(address: &Address, options: WebOptions) -> Result<Self> {
-        let context = credentials::context(options.trust.clone());
-        let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
-        let mut region = address.region.clone().or_else(|| variable("AWS_REGION"));
+        let first_of = |names: [&str; 2]| names.into_iter().find_map(variable);
+        let mut region = address
+            .region
+            .clone()
+            .or(first_of(["AWS_REGION", "AWS_DEFAULT_REGION"]));
         let endpoint = address.endpoint.as_ref().map(Url::to_string);
-        let mut endpoint = endpoint.or_else(|| variable("AWS_ENDPOINT_URL"));
+        let mut endpoint = endpoint.or(first_of(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]));
+        let context = credentials::context(options.trust.clone(), region.clone());
 
         // A profile can be meant for another server than the keys that are given.
         if address.credentials.is_none() && variable("AWS_ACCESS_KEY_ID").is_none() {

@@ -1,6 +1,6 @@
 //! [`Credentials`]: the keys in the URL, or those that Amazon's own tools would find.
 
-use std::time::Duration;
+use std::{collections::HashMap, env, path::PathBuf, time::Duration};
 
 use bytes::Bytes;
 use catena_middleware::web_client::{WebClient, WebOptions};
@@ -10,7 +10,9 @@ use reqsign_aws_v4::{
     AssumeRoleWithWebIdentityCredentialProvider, Credential, DefaultCredentialProvider,
     ECSCredentialProvider, IMDSv2CredentialProvider, StaticCredentialProvider,
 };
-use reqsign_core::{Context, Error, FileRead, HttpSend, OsEnv, ProvideCredential, Result, Sleep};
+use reqsign_core::{
+    Context, Env, Error, FileRead, HttpSend, OsEnv, ProvideCredential, Result, Sleep,
+};
 use tokio::time::{sleep, timeout};
 
 use super::crypto::Ring;
@@ -37,19 +39,31 @@ impl Credentials {
         }
     }
 
+    /// The roles are asked one by one. The library's own order hides their errors, and goes on with
+    /// another identity.
     async fn find(&self, context: &Context) -> Result<Option<Credential>> {
-        let mut sources = DefaultCredentialProvider::builder();
-        if !self.uses_instance_role {
-            sources = sources.no_imds();
-        }
-        let mut found = sources.build().provide_credential(context).await?;
-
-        // The default sources hide the errors of roles, so these are asked again.
-        if found.is_none() {
+        let mut found = None;
+        if variable("AWS_ACCESS_KEY_ID").is_none() {
             found = AssumeRoleWithWebIdentityCredentialProvider::new()
                 .provide_credential(context)
                 .await?;
         }
+
+        if found.is_none() {
+            let keys = DefaultCredentialProvider::builder()
+                .no_web_identity()
+                .no_ecs()
+                .no_imds();
+            found = keys.build().provide_credential(context).await?;
+        }
+        if found.is_none()
+            && let Some(profile) = variable("AWS_PROFILE")
+        {
+            let problem =
+                format!("AWS_PROFILE is {profile}, but ~/.aws has no keys for that profile");
+            return Err(Error::config_invalid(problem));
+        }
+
         if found.is_none() {
             found = ECSCredentialProvider::new()
                 .provide_credential(context)
@@ -78,11 +92,17 @@ impl ProvideCredential for Credentials {
     }
 }
 
+/// A variable of the environment. Charts set empty ones, and secrets often end with a line break.
+pub(super) fn variable(name: &str) -> Option<String> {
+    let value = catena_text::trim(&env::var(name).ok()?).to_owned();
+    (!value.is_empty()).then_some(value)
+}
+
 /// Lets reqsign use the files, the variables and the network of this machine.
-pub(super) fn context(trust: Option<Trust>) -> Context {
-    let machine = Machine { trust };
+pub(super) fn context(trust: Option<Trust>, region: Option<String>) -> Context {
+    let machine = Machine { trust, region };
     Context::new()
-        .with_env(OsEnv)
+        .with_env(machine.clone())
         .with_crypto(Ring)
         .with_file_read(machine.clone())
         .with_sleep(machine.clone())
@@ -92,6 +112,29 @@ pub(super) fn context(trust: Option<Trust>) -> Context {
 #[derive(Clone, Debug)]
 struct Machine {
     trust: Option<Trust>,
+    /// Replaces `AWS_REGION`.
+    region: Option<String>,
+}
+
+impl Env for Machine {
+    fn var(&self, name: &str) -> Option<String> {
+        match name {
+            "AWS_REGION" => self.region.clone(),
+            _ => variable(name),
+        }
+    }
+
+    fn vars(&self) -> HashMap<String, String> {
+        let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        let names = names.chain(["AWS_REGION".to_owned()]);
+        names
+            .filter_map(|name| Some((name.clone(), self.var(&name)?)))
+            .collect()
+    }
+
+    fn home_dir(&self) -> Option<PathBuf> {
+        OsEnv.home_dir()
+    }
 }
 
 impl FileRead for Machine {
@@ -112,6 +155,16 @@ impl Sleep for Machine {
 
 impl HttpSend for Machine {
     async fn http_send(&self, request: Request<Bytes>) -> Result<Response<Bytes>> {
+        // For the role of a profile, the library always calls Amazon.
+        let host = request.uri().host().unwrap_or_default();
+        if host.starts_with("sts.")
+            && variable("AWS_ENDPOINT_URL_STS").is_some_and(|url| !url.contains(host))
+        {
+            return Err(Error::config_invalid(
+                "the role of a profile cannot use AWS_ENDPOINT_URL_STS",
+            ));
+        }
+
         let options = WebOptions {
             trust: self.trust.clone(),
             ..WebOptions::default()

@@ -20,7 +20,7 @@ pub(super) enum Answer {
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Page {
     pub(super) contents: Vec<Entry>,
-    pub(super) is_truncated: bool,
+    pub(super) is_truncated: Option<bool>,
     pub(super) next_continuation_token: String,
 }
 

@@ -273,6 +273,9 @@ impl Copies {
     }
 }
 
+/// How often an instance checks that an uploaded backup is still in the bucket.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
+
 /// Decides when to make sure that the bucket has the newest backup of this machine.
 ///
 /// An instance does that at its start, and when it has saved a backup. For a copy, it waits a
@@ -283,6 +286,7 @@ pub(super) struct Uploads {
     due_at: Option<Duration>,
     /// The last backup that was found in the bucket.
     pub(super) uploaded: String,
+    recheck_at: Option<Duration>,
     /// The last backup that this instance has saved.
     saved: String,
     uploaded_by_others: String,
@@ -296,6 +300,7 @@ impl Uploads {
         Self {
             due_at: Some(Duration::ZERO),
             uploaded: String::new(),
+            recheck_at: None,
             saved: String::new(),
             uploaded_by_others: String::new(),
             failures: Failures::default(),
@@ -319,7 +324,9 @@ impl Uploads {
         }
         if *name == self.uploaded {
             self.due_at = None;
-            return None;
+            let recheck_at = *self.recheck_at.get_or_insert(now.uptime + RECHECK_INTERVAL);
+            return (now.uptime >= recheck_at && !self.failures.must_wait(now.uptime))
+                .then_some(name);
         }
 
         let due_at = *self.due_at.get_or_insert(now.uptime + policy.interval / 4);

@@ -9,8 +9,11 @@ use super::{
     run::{BACKUP_INTERVAL, Run},
 };
 
-const FILL_STORE: &str = "n=0; while head -c 900000 /dev/zero | tr '\\0' x | \
-    catena etcdctl put /filler/$n; do n=$((n + 1)); done; catena etcdctl alarm list | grep NOSPACE";
+/// The store clears its alarm while it has any room, so small values fill what large ones leave.
+const FILL_STORE: &str = "for size in 900000 200000 40000; do \
+    catena etcdctl defrag --cluster; catena etcdctl alarm disarm; \
+    while head -c $size /dev/zero | tr '\\0' x | catena etcdctl put /filler/$(date +%s%N); do :; done; \
+    done; sleep 3; catena etcdctl alarm list | grep NOSPACE";
 
 /// What `catena status` advises.
 const EMPTY_STORE: &str = "catena etcdctl del /filler/ --prefix; \
