@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 #[cfg(feature = "client")]
 use crate::authority::issuer;
 use crate::{
-    Error, decide, now,
+    Binding, Error, decide, now,
     records::Records,
     renewal::{Issuer, Renewal},
     view::View,
@@ -63,6 +63,8 @@ pub struct Options<'a> {
     pub directory: String,
     /// Verifies the server of the CA. Default: the CAs of the system.
     pub trust: Option<Trust>,
+    /// For a CA that requires external account binding.
+    pub binding: Option<Binding>,
     /// Seals the private keys.
     pub keyring: Keyring,
 }
@@ -83,6 +85,7 @@ impl Acme {
             namespace,
             directory,
             trust,
+            binding,
             keyring,
         } = options;
 
@@ -97,7 +100,7 @@ impl Acme {
 
         Ok(Arc::new(Self {
             view: View::new(records),
-            issuer: issuer(web, directory),
+            issuer: issuer(web, directory, binding),
             hosts: Mutex::default(),
         }))
     }
@@ -112,7 +115,7 @@ impl Acme {
         let _read_later = timeout(LOAD_TIMEOUT, self.view.load()).await;
     }
 
-    /// Replaces the hosts. Those that cannot pass the challenge are left out, with a warning.
+    /// Replaces the hosts. Those that cannot pass the challenge are left out.
     pub fn set_hosts(&self, names: Vec<String>) {
         self.view.certificates.select(&names);
         let mut hosts = self.hosts.lock();
@@ -120,14 +123,13 @@ impl Acme {
         for host in names {
             if decide::is_domain(&host) {
                 hosts.entry(host).or_default();
-            } else {
-                tracing::warn!(
-                    host,
-                    "ACME gives no certificate to a wildcard, an address or a local name: use \
-                     --gateway-tls-cert"
-                );
             }
         }
+    }
+
+    /// Whether the certificate of a host comes from the CA.
+    pub fn has_host(&self, host: &str) -> bool {
+        self.hosts.lock().contains_key(host)
     }
 
     /// The body of `/.well-known/acme-challenge/{token}` at a host.
@@ -140,7 +142,7 @@ impl Acme {
         // The watch can lag behind. Anyone can ask, so the store is read only if an order is likely.
         let has_order = stored.order_revision != 0;
         let is_due = decide::is_due(stored.issued.as_ref(), now());
-        let is_likely = has_order || (is_due && self.hosts.lock().contains_key(host));
+        let is_likely = has_order || (is_due && self.has_host(host));
         if !is_likely {
             return None;
         }
@@ -224,6 +226,6 @@ impl Acme {
 }
 
 #[cfg(not(feature = "client"))]
-fn issuer(_web: WebClient, _directory: String) -> Issuer {
+fn issuer(_web: WebClient, _directory: String, _binding: Option<Binding>) -> Issuer {
     Box::new(|_renewal| Box::pin(async { Err(Error::NoFeature) }))
 }

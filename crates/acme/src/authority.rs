@@ -10,12 +10,14 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use instant_acme::{
     Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeStatus, ChallengeType,
-    Error as CaError, HttpClient, Identifier, Key, NewOrder, Order, OrderStatus, RetryPolicy,
+    Error as CaError, ExternalAccountKey, HttpClient, Identifier, Key, NewAccount, NewOrder, Order,
+    OrderStatus, RetryPolicy,
 };
 use parking_lot::Mutex;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 
 use crate::{
+    Binding,
     error::{Error, Result},
     renewal::{Issuer, Renewal},
 };
@@ -24,23 +26,25 @@ use crate::{
 const ERROR_BYTES_MAX: usize = 500;
 
 /// `directory` is the URL of the CA.
-pub(crate) fn issuer(web: WebClient, directory: String) -> Issuer {
+pub(crate) fn issuer(web: WebClient, directory: String, binding: Option<Binding>) -> Issuer {
     Box::new(move |renewal| {
         let client = Client {
             web: web.clone(),
             retry_after: Arc::default(),
         };
-        let directory = directory.clone();
+        let (directory, binding) = (directory.clone(), binding.clone());
         Box::pin(async move {
-            let result = order(client.clone(), directory, renewal).await;
+            let result = match open_account(&client, directory, binding, renewal).await {
+                Ok(account) => order(account, renewal).await,
+                Err(error) => Err(error),
+            };
             renewal.retry_after = *client.retry_after.lock();
             result
         })
     })
 }
 
-async fn order(client: Client, directory: String, renewal: &mut Renewal<'_>) -> Result<String> {
-    let account = open_account(client, directory, renewal).await?;
+async fn order(account: Account, renewal: &mut Renewal<'_>) -> Result<String> {
     let mut order = match resume(&account, renewal).await? {
         Some(order) => order,
         None => place(&account, renewal).await?,
@@ -56,14 +60,34 @@ async fn order(client: Client, directory: String, renewal: &mut Renewal<'_>) -> 
 }
 
 /// The CA returns the existing account of the stored key, if it has one.
-async fn open_account(client: Client, directory: String, renewal: &Renewal<'_>) -> Result<Account> {
+async fn open_account(
+    client: &Client,
+    directory: String,
+    binding: Option<Binding>,
+    renewal: &Renewal<'_>,
+) -> Result<Account> {
     let key_pair = renewal.records.account_key().await?;
     let key = Key::from_pkcs8_der(key_pair.serialized_der().into())?;
 
-    let builder = Account::builder_with_http(Box::new(client));
-    let (account, _credentials) = builder
-        .create_from_key((key, key_pair.into()), directory)
-        .await?;
+    let builder = || Account::builder_with_http(Box::new(client.clone()));
+    let opened = builder()
+        .create_from_key((key, key_pair.into()), directory.clone())
+        .await;
+    let binding = match (opened, binding) {
+        (Ok((account, _credentials)), _) => return Ok(account),
+        (Err(CaError::Api(_)), Some(Binding { id, key })) => ExternalAccountKey::new(id, &key),
+        (Err(error), _) => return Err(error.into()),
+    };
+
+    // The library binds only keys that it has generated. Some CAs accept a binding only once.
+    let terms = NewAccount {
+        contact: &[],
+        terms_of_service_agreed: true,
+        only_return_existing: false,
+    };
+    let (account, credentials) = builder().create(&terms, directory, Some(&binding)).await?;
+    let key_pair = KeyPair::try_from(credentials.private_key())?;
+    renewal.records.set_account_key(&key_pair).await?;
     Ok(account)
 }
 

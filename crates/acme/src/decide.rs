@@ -42,7 +42,7 @@ impl Issued {
 }
 
 /// Whether a CA can validate this host with the challenge HTTP-01.
-pub(crate) fn is_domain(host: &str) -> bool {
+pub fn is_domain(host: &str) -> bool {
     let is_plain = host
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));

@@ -23,6 +23,7 @@
 mod acme;
 #[cfg(feature = "client")]
 mod authority;
+mod binding;
 mod decide;
 mod error;
 mod records;
@@ -30,6 +31,8 @@ mod renewal;
 mod view;
 
 pub use acme::{Acme, Options, directory_url};
+pub use binding::Binding;
+pub use decide::is_domain;
 pub use error::Error;
 pub use records::KEY_ROOT;
 

@@ -116,6 +116,16 @@ impl Records {
         }
     }
 
+    pub(crate) async fn set_account_key(&self, key: &rcgen::KeyPair) -> Result<()> {
+        let sealed = self
+            .keyring
+            .seal(&self.place, ACCOUNT, &key.serialize_pem())?;
+        self.kv
+            .put(request::put(self.key(ACCOUNT, ""), sealed))
+            .await?;
+        Ok(())
+    }
+
     /// Returns the new revision, or `None` if a condition does not hold.
     pub(crate) async fn write(
         &self,

@@ -8,7 +8,9 @@ use std::{
 
 use catena_auth::{Access, AccessRules, AuthSettings, Authenticator};
 use catena_client::Kv;
-use catena_config::{Config, ConfigOptions, Keyring, Reader, StoreOptions, WatchedValue};
+use catena_config::{
+    Config, ConfigOptions, Keyring, Outcome, Reader, Status, StoreOptions, WatchedValue,
+};
 use catena_util::task::spawn;
 use serde::de::IgnoredAny;
 use tokio::sync::OnceCell;
@@ -154,6 +156,11 @@ impl App {
             // The program accepts these settings, so they may be cached for the next start.
             config.confirm();
             self.close_on_stop(&config);
+            let status = config.status();
+            self.report_failing_settings(
+                APPLICATION,
+                Box::new(move || rejection(&status.borrow())),
+            );
 
             let authenticator = authentication.authenticator.clone();
             // The service handles requests as soon as this function returns.
@@ -192,6 +199,17 @@ fn check_file(path: &Path, reader: &Reader<'_>) -> catena_config::Result<TopLeve
     }
 }
 
+/// Why the last change is not in effect, if it is not. A new access rule then protects nothing.
+fn rejection(status: &Status) -> Vec<(String, String)> {
+    let is_rejected = status
+        .report
+        .values()
+        .any(|state| matches!(state.outcome, Outcome::Rejected(_)));
+    // The error can quote the file, which has keys.
+    let cause = "the last change is rejected, and the log of the process says why";
+    Vec::from_iter(is_rejected.then(|| ("--auth".to_owned(), cause.to_owned())))
+}
+
 /// Applies each change of the settings.
 async fn follow(mut settings: WatchedValue<Option<AuthSettings>>, authenticator: Authenticator) {
     while let Ok(settings) = settings.changed().await {
@@ -203,7 +221,7 @@ async fn follow(mut settings: WatchedValue<Option<AuthSettings>>, authenticator:
 fn apply(authenticator: &Authenticator, settings: &Option<AuthSettings>) {
     match settings {
         Some(settings) => {
-            for (key, message) in settings.warnings() {
+            for (key, message) in [settings.warnings(), settings.overlaps()].concat() {
                 warn_of(&format!("{TABLE}.{key}"), &message);
             }
             authenticator.apply(settings.clone());

@@ -75,6 +75,22 @@ impl App {
         ServiceClient::external(&self.upstreams().separate(service), http)
     }
 
+    /// Like [`external_client`](Self::external_client), for servers that have a name of their own. They
+    /// are balanced, protected and measured like a registered service.
+    #[doc(hidden)]
+    pub fn named_client(&self, service: &ServiceName, http: HttpClient) -> ServiceClient {
+        let http = http.with_preferences(self.upstreams().preferences(service));
+        ServiceClient::external(&self.upstreams().of(service), http)
+    }
+
+    /// Like [`named_client`](Self::named_client), for gRPC.
+    #[doc(hidden)]
+    pub fn named_channel(&self, service: &ServiceName, channel: Channel) -> Channel {
+        channel
+            .with_preferences(self.upstreams().preferences(service))
+            .with_extension(self.upstreams().of(service))
+    }
+
     /// The transport for a client that tonic has generated, such as
     /// `GreeterClient::new(transport)`. Otherwise like [`http_client`](Self::http_client).
     pub fn grpc_client(&self, service: &str) -> Result<Transport, StartError> {
@@ -120,14 +136,11 @@ impl App {
         }
 
         let service = key.0.clone();
-        let upstream = self.upstreams().of(&service);
-        let preferences = self.upstreams().preferences(&service);
         let instances = self.instances(service.clone(), targets);
 
         let options = self.options_for(&service);
-        let channel = Channel::new(service, instances, None, options)
-            .with_preferences(preferences)
-            .with_extension(upstream);
+        let channel = Channel::new(service, instances, None, options);
+        let channel = self.named_channel(&key.0, channel);
         channels.0.insert(key, channel.clone());
         Ok(channel)
     }

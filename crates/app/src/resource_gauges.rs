@@ -1,4 +1,4 @@
-//! [`ResourceGauges`]: the metrics of certificates and disks, which run out over time.
+//! [`ResourceGauges`]: the metrics of certificates and disks, which run out over time, and of failing settings.
 
 use std::{
     path::{Path, PathBuf},
@@ -9,6 +9,20 @@ use catena_middleware::serve::{ServerTls, ServerTlsFiles};
 use catena_telemetry::metrics::write_samples;
 use parking_lot::Mutex;
 
+use crate::App;
+
+/// Returns the name of each setting that cannot be carried out now, and the cause.
+type FindFailures = Box<dyn Fn() -> Vec<(String, String)> + Send>;
+
+impl App {
+    /// Lets `catena status` fail, and an alert fire, while `find` returns anything.
+    #[doc(hidden)]
+    pub fn report_failing_settings(&self, service: &str, find: FindFailures) {
+        let mut resources = self.inner.resources.0.lock();
+        resources.settings.push((service.to_owned(), find));
+    }
+}
+
 /// The certificates and data directories of a process's services. Clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct ResourceGauges(Arc<Mutex<Resources>>);
@@ -17,6 +31,33 @@ pub(crate) struct ResourceGauges(Arc<Mutex<Resources>>);
 struct Resources {
     certificates: Vec<(String, Vec<ServerTlsFiles>, ServerTls)>,
     directories: Vec<(String, PathBuf)>,
+    settings: Vec<(String, FindFailures)>,
+}
+
+impl Resources {
+    fn write_failing_settings(&self, text: &mut String) {
+        let mut failures = Vec::new();
+        for (service, find) in &self.settings {
+            failures.extend(
+                find()
+                    .into_iter()
+                    .map(|failure| (service.as_str(), failure)),
+            );
+        }
+
+        let samples = failures.iter().map(|(service, (setting, error))| {
+            (
+                [
+                    ("service", *service),
+                    ("setting", setting),
+                    ("error", error),
+                ],
+                1,
+            )
+        });
+        let help = "1 while a service cannot carry out a setting.";
+        write_samples(text, "catena_setting_failing", help, samples);
+    }
 }
 
 impl ResourceGauges {
@@ -45,6 +86,8 @@ impl ResourceGauges {
     /// Reads the current values. A file that cannot be read has none.
     pub(crate) fn write(&self, text: &mut String) {
         let resources = self.0.lock();
+        resources.write_failing_settings(text);
+
         let (mut expiries, mut free, mut sizes) = (Vec::new(), Vec::new(), Vec::new());
         let mut errors = Vec::new();
         for (service, files, tls) in &resources.certificates {

@@ -59,6 +59,6 @@ pub use reasons::{
     TOKEN_MISSING, TOO_MANY_LOGINS,
 };
 #[doc(hidden)]
-pub use requirement::{BuiltInRoute, Requirement, RouteReadsToken};
+pub use requirement::{BuiltInRoute, PublicChallenge, Requirement, RouteReadsToken};
 pub use saved_identity::SavedIdentity;
 pub use settings::AuthSettings;

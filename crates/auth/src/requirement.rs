@@ -3,11 +3,15 @@
 //! The rules are in three layers: the settings, the defaults of the program, and those of all programs.
 //! The first layer with a rule for the request decides. Two kinds of rules only add their demand, and
 //! leave the decision to the next rule: a rule that is not understood, and a [broad](is_broad)
-//! rule that matches one of Catena's own endpoints.
+//! rule that matches one of Catena's own endpoints. So do the rules in the settings that the deciding rule
+//! overlaps only in part, and those for other paths of the same file.
 
 use std::fmt::{self, Display};
 
-use catena_middleware::{Error, Result, chain::RouteRules, path::Spelling, protocol::is_websocket};
+use catena_middleware::{
+    Error, Result, admit::target::normalize, chain::RouteRules, path::Spelling,
+    protocol::is_websocket,
+};
 use http::{Method, Request};
 
 use crate::{
@@ -36,6 +40,10 @@ pub struct BuiltInRoute;
 #[derive(Clone, Copy, Debug)]
 pub struct RouteReadsToken;
 
+/// The extension of a request to which no rule applies, because it is the challenge of a CA.
+#[derive(Clone, Copy, Debug)]
+pub struct PublicChallenge;
+
 /// The rules for one request.
 struct Rules<'a, B> {
     request: &'a Request<B>,
@@ -63,6 +71,9 @@ impl Requirement {
         own: &AccessRules,
         common: &AccessRules,
     ) -> Result<()> {
+        if request.extensions().get::<PublicChallenge>().is_some() {
+            return Ok(());
+        }
         if request.extensions().get::<RouteReadsToken>().is_some() {
             self.add(&[], &"`from-token` of the route");
         }
@@ -85,6 +96,7 @@ impl Requirement {
                 rules.for_spelling(spelling, host, self);
             }
             rules.for_operation(host, self);
+            rules.for_file(host, self);
         }
         Ok(())
     }
@@ -120,6 +132,9 @@ impl Requirement {
             for rule in access.find_all(spelling, host) {
                 requirement.add_demand_of(rule);
                 is_named |= rule.names_endpoint();
+            }
+            for rule in access.find_overlapping(spelling, host) {
+                requirement.add_demand_of(rule);
             }
             replaces_default &= is_named;
         }
@@ -185,9 +200,15 @@ impl Display for Requirement {
 impl<B> Rules<'_, B> {
     fn for_spelling(&self, spelling: &Spelling<'_>, host: &str, requirement: &mut Requirement) {
         if let Some(settings) = self.settings {
-            let rules = settings.access.find_all(spelling, host);
-            let rules = rules.filter(|rule| !is_broad(&rule.path) || !self.takes_no_token());
-            if self.apply(rules, Self::is_own_endpoint, requirement) {
+            let applies = |rule: &&Rule| !is_broad(&rule.path) || !self.takes_no_token();
+            let rules = settings.access.find_all(spelling, host).filter(applies);
+            let is_decided = self.apply(rules, Self::is_own_endpoint, requirement);
+
+            let overlapping = settings.access.find_overlapping(spelling, host);
+            for rule in overlapping.into_iter().filter(applies) {
+                requirement.add_demand_of(rule);
+            }
+            if is_decided {
                 return;
             }
         }
@@ -207,6 +228,20 @@ impl<B> Rules<'_, B> {
             }
         }
         requirement.add(&[], &"the default");
+    }
+
+    /// Adds the rules in the settings for the other paths of the requested file.
+    fn for_file(&self, host: &str, requirement: &mut Requirement) {
+        let Some(settings) = self.settings else {
+            return;
+        };
+        for alias in Spelling::of_file(self.request) {
+            for rule in settings.access.find_overlapping(&alias, host) {
+                if !rule.path.matches(&normalize(self.request.uri().path())) {
+                    requirement.add_demand_of(rule);
+                }
+            }
+        }
     }
 
     /// Adds the rules of one layer, and returns whether one of them decides. A broad rule does not

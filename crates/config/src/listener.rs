@@ -235,6 +235,7 @@ mod tests {
             document: Some("user@eu/main".into()),
             path: "b".to_owned(),
             message: "has no effect".to_owned(),
+            is_advice: false,
         }]);
         let text = serde_json::to_string(&listener_record(&report, &warnings, "user")).unwrap();
         assert_eq!(

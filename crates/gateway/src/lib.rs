@@ -31,6 +31,7 @@ extern crate self as catena_gateway;
 
 pub mod chat;
 pub mod config_api;
+mod cross_checks;
 mod deprecated;
 mod digest;
 mod gateway;
@@ -41,6 +42,7 @@ mod jobs;
 mod live;
 mod module;
 pub mod nacos;
+mod obstacles;
 mod page;
 pub mod policies;
 mod readiness;

@@ -106,7 +106,8 @@ impl LiveFeatures {
     pub(crate) fn apply_with(&self, settings: &LiveFeatureSettings, options: RouteOptions) {
         self.transcoder
             .set_descriptor_sets(&settings.descriptor_sets);
-        self.routing.apply(&settings.routes, options);
+        self.routing
+            .apply(&settings.routes, &settings.web.sites, options);
         self.app.set_upstreams(&settings.upstreams);
         self.policies.apply(&settings.policies);
         self.web.apply(&settings.web);

@@ -1,5 +1,7 @@
 //! The gateway as a part of the `catena` program.
 
+use std::sync::Arc;
+
 use axum::Router;
 use catena_api::{example::user_service_server::UserService, user::users_server::Users};
 use catena_app::{
@@ -19,11 +21,14 @@ use catena_telemetry::metrics::write_samples;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    LiveFeatureSettings, LiveFeatures, UserClient, chat, config_api,
+    LiveFeatureSettings, LiveFeatures, UserClient, chat, config_api, cross_checks,
     gateway::definition_of,
     https::{Certificates, redirect_address, redirect_service},
-    nacos, readiness,
+    nacos,
+    obstacles::Obstacles,
+    readiness,
     routes::{Group, auth, openapi, prometheus},
+    routing::EXTERNAL,
     settings::{
         ACCESS_LOG, ACCESS_LOG_FORMAT, CALL_TIMEOUT, GLOBAL_ENDPOINTS, NACOS,
         NACOS_SEPARATE_GROUPS, REDIS, REGION, SETTINGS, connection_limits, head_limits, limits,
@@ -42,6 +47,10 @@ const KEY_PREFIXES: [KeyPrefix; 6] = [
     KeyPrefix::secret("jobs"),
     KeyPrefix::visible("limits"),
 ];
+
+const OPEN_CONFIGURATION: &str = "the clients that this route refuses can still replace it, through \
+    /v1/config: start the gateways with --auth, or add routes with `status: 403` for \
+    /v1/config/{*rest} and, if it is served, /nacos/{*rest}";
 
 /// The gateway.
 pub struct GatewayModule;
@@ -110,7 +119,8 @@ impl Module for GatewayModule {
 
     #[inline]
     fn check_tables(&self, documents: &Reader<'_>) -> DocumentResult<()> {
-        Self::read_tables(documents).map(drop)
+        cross_checks::advise(documents, &Self::read_tables(documents)?);
+        Ok(())
     }
 
     fn names(&self) -> Names {
@@ -120,6 +130,7 @@ impl Module for GatewayModule {
                 "routes.*.services.*",
                 "routes.*.services.*.name",
                 "routes.*.mirror",
+                "routes.*.auth-request.service",
                 "upstreams.KEY",
             ],
             routes: &["policies.paths.*.path"],
@@ -148,10 +159,15 @@ impl Module for GatewayModule {
         let table = lookup.table(NAME).await;
         let configured = table["routes"].as_array().into_iter().flatten();
         // A single route needs no list.
-        let configured = configured.chain([&table["routes"]]);
-        known
-            .routes
-            .extend(configured.filter_map(|it| Some(it["path"].as_str()?.to_owned())));
+        for route in configured.chain([&table["routes"]]) {
+            known
+                .routes
+                .extend(route["path"].as_str().map(str::to_owned));
+            known
+                .services
+                .extend(route["name"].as_str().map(str::to_owned));
+        }
+        known.services.insert(EXTERNAL.to_owned());
         known
     }
 
@@ -170,7 +186,8 @@ impl Module for GatewayModule {
 
         let users = offer.has("user").then(|| user_client(context));
         let (users, outbound) = users.transpose()?.unzip();
-        let features = LiveFeatures::with_redis(app, connect_redis(context)?);
+        let redis = connect_redis(context)?;
+        let features = LiveFeatures::with_redis(app, redis.clone());
         for module in context
             .modules()
             .iter()
@@ -194,6 +211,11 @@ impl Module for GatewayModule {
         let certificates = Certificates::open(context)
             .await
             .map_err(StartError::Setting)?;
+        if let Some(acme) = &certificates.acme {
+            features.routing.acme.get_or_init(|| acme.clone());
+        }
+        let obstacles = report_obstacles(context, &certificates, redis);
+
         let access_log = open_access_log(context)?;
         let mut definition = definition_of(users, routes, Some(features.clone()))
             .threads(Threads::PerCore)
@@ -212,13 +234,14 @@ impl Module for GatewayModule {
         let for_hosts = certificates.clone();
         let served = context.serve_with_documents(
             certificates.add_to(definition),
-            Self::read_tables,
+            table_reader(context, obstacles.clone()),
             move |running, documents| {
                 running.set_limits(limits(&documents.settings));
                 if let Some(outbound) = &outbound {
                     outbound.set_limit(documents.settings.get(&CALL_TIMEOUT));
                 }
                 features.apply_with(&documents.tables, route_options(&documents.settings));
+                obstacles.apply(&documents.tables);
                 for_hosts.set_hosts(documents.tables.routes.hosts());
                 if !documents.tables.routes.rows().is_empty() {
                     has_routes.cancel();
@@ -292,10 +315,63 @@ impl GatewayModule {
             }
         }
 
+        cross_checks::warn(documents)?;
+
         if documents.own_keys().iter().any(|key| key == "access") {
             let advice = "has no effect here: write it below the key auth, in the settings that \
                 --auth names";
             documents.warn("access", advice);
+        }
+        Ok(tables)
+    }
+}
+
+fn report_obstacles(
+    context: &Context<'_>,
+    certificates: &Certificates,
+    redis: Option<Redis>,
+) -> Arc<Obstacles> {
+    let obstacles = Obstacles::new(
+        route_options(&context.settings).folders,
+        certificates.clone(),
+    );
+    if let Some(redis) = redis {
+        context.spawn(obstacles.clone().check_redis(redis));
+    }
+
+    let measured = obstacles.clone();
+    context
+        .app()
+        .report_failing_settings(NAME, Box::new(move || measured.current()));
+    obstacles
+}
+
+/// Like [`GatewayModule::read_tables`], with the warnings that depend on this process.
+fn table_reader(
+    context: &Context<'_>,
+    obstacles: Arc<Obstacles>,
+) -> impl Fn(&Reader<'_>) -> DocumentResult<LiveFeatureSettings> + use<> {
+    let mut open_paths = Vec::new();
+    if context.app().authenticator().is_none() {
+        open_paths.push("/v1/config/default/gateway/routes.yaml");
+        open_paths.extend(
+            context
+                .settings
+                .get(&NACOS)
+                .then_some("/nacos/v1/cs/configs"),
+        );
+    }
+
+    move |documents| {
+        let tables = GatewayModule::read_tables(documents)?;
+        for (key, problem) in obstacles.find(&tables) {
+            documents.advise(&key, problem);
+        }
+        for index in open_paths
+            .iter()
+            .filter_map(|path| tables.routes.fails_to_restrict(path))
+        {
+            documents.advise(&format!("{NAME}.routes.{index}.path"), OPEN_CONFIGURATION);
         }
         Ok(tables)
     }

@@ -168,6 +168,13 @@ pub(crate) const ACME_CA: TypedKey<Option<String>> = Key::new(
 )
 .typed();
 
+pub(crate) const ACME_EAB: TypedKey<Option<String>> = Key::new(
+    "acme-eab",
+    "FILE",
+    "File with ID:KEY, for a CA that requires external account binding",
+)
+.typed();
+
 pub(crate) const REDIRECT_LISTEN: TypedKey<Option<String>> = Key::new(
     "redirect-listen",
     "HOST:PORT",
@@ -242,13 +249,14 @@ const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration(
 
 pub(crate) const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
 
-pub(crate) const SETTINGS: [Key; 28] = [
+pub(crate) const SETTINGS: [Key; 29] = [
     BUILT_IN,
     TLS_CERT.key,
     TLS_KEY.key,
     TLS_CLIENT_CA.key,
     ACME.key,
     ACME_CA.key,
+    ACME_EAB.key,
     REDIRECT_LISTEN.key,
     FOLDERS.key,
     ACCESS_LOG.key,

@@ -1,9 +1,8 @@
 //! Compresses responses with gzip.
 //!
-//! Only texts of known length are compressed. Streams such as server-sent events must not be
-//! delayed, and images and archives are already compressed. A response with a strong entity tag is
-//! not compressed either, because the tag identifies its exact bytes, and clients send it back in
-//! `If-Match`. The same holds for responses with a checksum, a signature or `no-transform`.
+//! Only texts are compressed, because images and archives are compressed already. A response with a
+//! strong entity tag is not compressed, because the tag identifies its exact bytes, and clients send it
+//! back in `If-Match`. The same holds for responses with a checksum, a signature or `no-transform`.
 
 use std::{
     io::{self, Write},
@@ -18,11 +17,12 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use flate2::write::GzEncoder;
-use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderValue, header};
 use tokio::task::yield_now;
 
 use crate::{
     error::{Error, reasons},
+    gzip_body::GzipBody,
     integrity::{self, KeepEncoding},
 };
 
@@ -70,6 +70,10 @@ impl Compression {
         let vary = HeaderValue::from_static("accept-encoding");
         response.headers_mut().append(header::VARY, vary);
         match accepts_gzip {
+            true if length(&response).is_none() => {
+                declare_gzip(response.headers_mut());
+                response.map(|body| Body::new(GzipBody::new(body)))
+            }
             // Boxed, so that the futures of all other requests stay small.
             true => Box::pin(compress(response)).await,
             false => response,
@@ -96,12 +100,27 @@ async fn compress(response: Response) -> Response {
     head.headers
         .insert(header::CONTENT_LENGTH, bytes.len().into());
 
-    let encoding = HeaderValue::from_static("gzip");
-    head.headers.insert(header::CONTENT_ENCODING, encoding);
-
-    // A client that resumes a download would mix compressed and plain bytes.
-    head.headers.remove(header::ACCEPT_RANGES);
+    declare_gzip(&mut head.headers);
     Response::from_parts(head, Body::from(bytes))
+}
+
+fn declare_gzip(headers: &mut HeaderMap) {
+    headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    // A client that resumes a download would mix compressed and plain bytes.
+    headers.remove(header::ACCEPT_RANGES);
+}
+
+fn length(response: &Response) -> Option<u64> {
+    let declared = || {
+        response
+            .headers()
+            .get(header::CONTENT_LENGTH)?
+            .to_str()
+            .ok()?
+            .parse()
+            .ok()
+    };
+    response.body().size_hint().exact().or_else(declared)
 }
 
 async fn gzip(bytes: &[u8]) -> io::Result<Vec<u8>> {
@@ -116,17 +135,17 @@ async fn gzip(bytes: &[u8]) -> io::Result<Vec<u8>> {
 /// Whether a response is a text of a suitable size that is not compressed yet.
 fn is_compressible(response: &Response) -> bool {
     // Most responses are small, and need no further checks.
-    let length = response.body().size_hint().exact();
-    if length.is_some_and(|bytes| bytes < BYTES_MIN as u64) {
+    let length = length(response);
+    if length.is_some_and(|bytes| !(BYTES_MIN as u64..=BYTES_MAX as u64).contains(&bytes)) {
         return false;
     }
 
-    let (mut length, mut has_text) = (length, false);
+    let mut has_text = false;
     for (name, value) in response.headers() {
         match *name {
             header::CONTENT_TYPE => has_text = is_text(value.as_bytes()),
-            header::CONTENT_LENGTH => length = length.or_else(|| value.to_str().ok()?.parse().ok()),
-            header::CONTENT_ENCODING | header::CONTENT_RANGE => return false,
+            // Trailers can have a checksum.
+            header::CONTENT_ENCODING | header::CONTENT_RANGE | header::TRAILER => return false,
             header::ETAG if !value.as_bytes().starts_with(b"W/") => return false,
             _ if integrity::protects_body(name, value) => return false,
             _ => {}
@@ -134,8 +153,7 @@ fn is_compressible(response: &Response) -> bool {
     }
 
     has_text
-        && response.status() != StatusCode::NOT_MODIFIED
-        && length.is_some_and(|bytes| (BYTES_MIN as u64..=BYTES_MAX as u64).contains(&bytes))
+        && !matches!(response.status().as_u16(), ..200 | 204 | 304)
         && response.extensions().get::<KeepEncoding>().is_none()
 }
 
@@ -145,6 +163,9 @@ fn is_text(media_type: &[u8]) -> bool {
     let is_format = |name: &str| format.eq_ignore_ascii_case(name.as_bytes());
     match kind.eq_ignore_ascii_case(b"text") {
         true => !is_format("event-stream"),
+        // gRPC and Connect compress their messages themselves.
+        false if media_type.starts_with(b"application/grpc") => false,
+        false if media_type.starts_with(b"application/connect+") => false,
         false => ["json", "xml", "javascript", "yaml", "wasm"]
             .into_iter()
             .any(is_format),
@@ -245,7 +266,7 @@ mod tests {
         response
             .headers_mut()
             .insert(json.0, json.1.parse().unwrap());
-        assert!(!is_compressible(&response));
+        assert!(is_compressible(&response));
     }
 
     #[test]

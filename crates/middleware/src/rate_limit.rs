@@ -16,7 +16,7 @@ use std::{
 
 use governor::{
     Quota,
-    clock::{Clock, MonotonicClock},
+    clock::{Clock, MonotonicClock, Reference},
     middleware::StateInformationMiddleware,
     nanos::Nanos,
     state::StateStore,
@@ -35,6 +35,8 @@ pub struct RateLimiter<K: Clone + Eq + Hash, C: Clock = MonotonicClock> {
     /// The state that `limiter` uses.
     keys: Keys<K>,
     interval: Duration,
+    /// The origin of the times in `keys`.
+    started: C::Instant,
 }
 
 /// The state of each key: the time at which its bucket will be full, in nanoseconds. Clones share it.
@@ -83,6 +85,7 @@ impl<K: Clone + Eq + Hash, C: Clock> RateLimiter<K, C> {
         let keys = Keys(Arc::new(Cache::new(KEYS_MAX)));
         let quota = quota.allow_burst(burst);
         Self {
+            started: clock.now(),
             limiter: governor::RateLimiter::new(quota, keys.clone(), clock),
             keys,
             interval,
@@ -96,6 +99,28 @@ impl<K: Clone + Eq + Hash, C: Clock> RateLimiter<K, C> {
             Ok(state) => Ok(state.remaining_burst_capacity()),
             Err(refused) => Err(refused.wait_time_from(self.limiter.clock().now())),
         }
+    }
+
+    /// The time until a key has its whole burst again.
+    pub fn used(&self, key: &K) -> Duration {
+        match self.keys.0.get(key).map(|state| state.load(Relaxed)) {
+            None | Some(UNUSED) => Duration::ZERO,
+            Some(full_from) => Duration::from_nanos(full_from).saturating_sub(self.age()),
+        }
+    }
+
+    /// Replaces [`used`](Self::used) with what was counted elsewhere.
+    pub fn set_used(&self, key: &K, used: Duration) {
+        let full_from = (self.age() + used).as_nanos() as u64;
+        self.keys.0.insert(key.clone(), Arc::new(full_from.into()));
+    }
+
+    fn age(&self) -> Duration {
+        self.limiter
+            .clock()
+            .now()
+            .duration_since(self.started)
+            .into()
     }
 
     /// Counts additional uses of a key after [`check`](Self::check) has allowed one. A negative number

@@ -110,6 +110,25 @@ impl Redis {
         self.call::<()>(BACKGROUND_TIMEOUT, set).await;
     }
 
+    /// Why the server cannot be used now, if it cannot. This can take a second.
+    pub async fn problem(&self) -> Option<String> {
+        let mut connection = self.connection();
+        let ping = redis::cmd("PING");
+        match timeout(
+            BACKGROUND_TIMEOUT,
+            ping.query_async::<String>(&mut connection),
+        )
+        .await
+        {
+            Ok(Ok(_pong)) => None,
+            Ok(Err(error)) => {
+                self.reset_connection();
+                Some(error.to_string())
+            }
+            Err(_late) => Some("no answer within the time limit".to_owned()),
+        }
+    }
+
     fn connection(&self) -> ConnectionManager {
         let connection = self.connection.lock();
         connection.unwrap_or_else(PoisonError::into_inner).clone()

@@ -35,6 +35,11 @@ impl Redis {
         match self.0 {}
     }
 
+    /// Why the server cannot be used.
+    pub async fn problem(&self) -> Option<String> {
+        match self.0 {}
+    }
+
     /// Reads a value.
     pub async fn get(&self, _key: &str) -> Option<Vec<u8>> {
         match self.0 {}

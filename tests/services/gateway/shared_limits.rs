@@ -114,6 +114,9 @@ async fn gateways_count_requests_for_shared_limits_in_redis() -> anyhow::Result<
         gateway.wait_for_metric(known).await;
     }
     redis.kill();
+    let used_up = format!("group-{attempts}");
+    assert_eq!(allowed_in_group(&mut clients, &used_up).await, [0; 4]);
+
     let allowed = allowed_in_group(&mut clients, "without-redis").await;
     let total: u32 = allowed.iter().sum();
     assert!((27..=33).contains(&total), "{allowed:?}");

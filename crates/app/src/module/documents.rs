@@ -262,6 +262,9 @@ fn check_authentication(reader: &Reader<'_>) -> Result<()> {
     for (path, warning) in settings.iter().flat_map(AuthSettings::warnings) {
         reader.warn(&format!("auth.{path}"), warning);
     }
+    for (path, advice) in settings.iter().flat_map(AuthSettings::overlaps) {
+        reader.advise(&format!("auth.{path}"), advice);
+    }
     Ok(())
 }
 

@@ -183,7 +183,7 @@ impl Context<'_> {
     pub async fn serve_with_documents<T: Send + Sync + 'static>(
         &self,
         service: Service,
-        read_tables: fn(&Reader<'_>) -> DocumentResult<T>,
+        read_tables: impl Fn(&Reader<'_>) -> DocumentResult<T> + Send + Sync + 'static,
         apply: impl Fn(&RunningService, &Documents<T>) + Send + Sync + 'static,
     ) -> Result<RunningService, StartError> {
         let mut service = self.with_settings(service)?;

@@ -4,14 +4,16 @@ use std::fmt;
 
 use catena_middleware::{
     admit::target::normalize,
-    path::{CheckedRules, Methods, PathPattern, PathRules, RuleCheck, Spelling},
+    path::{
+        CheckedRules, HostPatterns, Methods, PathPattern, PathRules, RuleCheck, Scope, Spelling,
+    },
 };
 use catena_util::de::{invalid, value};
 use http::{Method, Request};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-use super::{Operation, RequestHosts, hosts::RuleHosts, is_broad};
+use super::{Operation, RequestHosts, is_broad};
 
 /// Which token a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,7 +88,7 @@ impl AccessRules {
         let rule = Rule {
             position: None,
             path: pattern,
-            hosts: RuleHosts::default(),
+            hosts: HostPatterns::default(),
             methods: Vec::new(),
             access,
             check: RuleCheck::default(),
@@ -166,11 +168,38 @@ impl AccessRules {
         unclear.chain(self.rules.find_ranked(spelling, if_understood))
     }
 
+    /// The rules for a spelling of a request that have no exception for it. Their demands hold.
+    pub(crate) fn find_overlapping(&self, spelling: &Spelling<'_>, host: &str) -> Vec<&Rule> {
+        let rank = |rule: &Rule| rule.hosts.rank(host).filter(|_| rule.is_understood());
+        self.rules.find_overlapping(spelling, rank, rank)
+    }
+
+    /// The rules that overlap a different demand in part: keys below the list, and an explanation.
+    pub(crate) fn overlaps(&self) -> Vec<(usize, String)> {
+        let rules = &self.configured.rules;
+        let scopes = Vec::from_iter(rules.iter().map(Rule::scope));
+
+        let mut found = Vec::new();
+        for strict in rules.iter().filter(|rule| rule.access != Access::Public) {
+            for rule in rules.iter().filter(|rule| rule.access != strict.access) {
+                if let Some(example) = strict.scope().overlap(rule.scope(), &scopes) {
+                    let message = format!(
+                        "{strict} also applies to requests such as {example}: to decide \
+                         otherwise, add a rule for exactly the path and host that both share"
+                    );
+                    found.push((rule.position.unwrap_or_default(), message));
+                }
+            }
+        }
+        found
+    }
+
     /// The rules for a request, except catch-alls such as `/{*rest}`.
     pub(crate) fn find_specific(&self, method: &Method, path: &str, host: &str) -> Vec<&Rule> {
         let spelling = Spelling::new(method, path);
         let rules = self.find_all(&spelling, host);
         rules
+            .chain(self.find_overlapping(&spelling, host))
             .filter(|rule| rule.path.starts_with_literal())
             .collect()
     }
@@ -197,8 +226,8 @@ impl AccessRules {
     pub(crate) fn to_settings(&self) -> Value {
         let rules = self.configured.rules.iter().map(|rule| {
             let mut table = json!({ "path": rule.path.as_str() });
-            if !rule.hosts.0.is_empty() {
-                table["hosts"] = json!(rule.hosts.0);
+            if !rule.hosts.is_empty() {
+                table["hosts"] = rule.hosts.iter().collect();
             }
             if !rule.methods.is_empty() {
                 table["methods"] = rule.methods.iter().map(Method::as_str).collect();
@@ -219,13 +248,21 @@ pub(crate) struct Rule {
     /// The index in the settings; `None` for a default.
     position: Option<usize>,
     pub(crate) path: PathPattern,
-    hosts: RuleHosts,
+    hosts: HostPatterns,
     methods: Vec<Method>,
     pub(crate) access: Access,
     check: RuleCheck,
 }
 
 impl Rule {
+    fn scope(&self) -> Scope<'_> {
+        Scope {
+            path: &self.path,
+            hosts: &self.hosts,
+            methods: &self.methods,
+        }
+    }
+
     pub(crate) fn is_understood(&self) -> bool {
         !self.check.has_warnings()
     }
@@ -238,7 +275,7 @@ impl Rule {
     /// Whether both rules name a host, for the same path and method.
     fn repeats_host_of(&self, other: &Self) -> bool {
         let is_shared = |method| other.methods.contains(method);
-        self.hosts.0.iter().any(|host| other.hosts.0.contains(host))
+        self.hosts.repeats(&other.hosts)
             && (self.methods == other.methods || self.methods.iter().any(is_shared))
             && self.path.shape() == other.path.shape()
     }
@@ -250,11 +287,7 @@ impl fmt::Display for Rule {
             Some(position) => write!(f, "the rule auth.access.{position}")?,
             None => f.write_str("the default")?,
         }
-        write!(f, " for {}", self.path.as_str())?;
-        match self.hosts.0.is_empty() {
-            true => Ok(()),
-            false => write!(f, " on {}", self.hosts.0.join(", ")),
-        }
+        write!(f, " for {}", self.hosts.qualify(self.path.as_str()))
     }
 }
 
@@ -267,7 +300,7 @@ struct Fields {
     path: String,
     /// Routes call it `host`.
     #[serde(default, alias = "host")]
-    hosts: RuleHosts,
+    hosts: HostPatterns,
     #[serde(default, deserialize_with = "method_names")]
     methods: Vec<String>,
     #[serde(default)]
@@ -376,7 +409,7 @@ impl<'de> Deserialize<'de> for AccessRules {
         }
         Ok(Self {
             rules,
-            has_hosts: configured.rules.iter().any(|rule| !rule.hosts.0.is_empty()),
+            has_hosts: configured.rules.iter().any(|rule| !rule.hosts.is_empty()),
             configured,
             ..Self::default()
         })

@@ -129,6 +129,14 @@ impl AuthSettings {
         warnings.collect()
     }
 
+    /// The access rules that overlap a different demand in part: their keys, and an explanation.
+    pub fn overlaps(&self) -> Vec<(String, String)> {
+        let overlaps = self.access.overlaps().into_iter();
+        overlaps
+            .map(|(position, message)| (format!("access.{position}"), message))
+            .collect()
+    }
+
     /// Whether clients can log in.
     #[doc(hidden)]
     pub fn has_login(&self) -> bool {

@@ -117,6 +117,12 @@ fn print_route(
     };
     crate::print(table(&with_titles(rows)).trim_end());
 
+    if let Some(route) = route {
+        for line in routes.explain_restrictions(route, request.clone())? {
+            crate::print(&format!("Restricted, whatever the token: {line}"));
+        }
+    }
+
     let Some(auth) = auth else {
         crate::print_to_stderr(
             "Who may call it: anyone, unless the gateways have --auth; if so, give this command the same flag",

@@ -54,6 +54,15 @@ fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Che
             );
             Some(check.with(State::Failure, CORRECT_FILE))
         }
+        "catena_setting_failing" => {
+            let place = format!("{machine} {}", metric.labels.get("setting")?);
+            let check = Check::of_alert(
+                AlertKind::Service,
+                (service, &place),
+                metric.labels.get("error")?,
+            );
+            Some(check.with(State::Failure, "remove the cause, or correct the setting"))
+        }
         "catena_disk_free_bytes" => {
             let size = process.limit(metric, "catena_disk_size_bytes")?;
             let directory = metric.labels.get("directory");

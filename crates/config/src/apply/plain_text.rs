@@ -26,6 +26,7 @@ pub(super) fn unread_settings(documents: &DocumentSet) -> impl Iterator<Item = W
             document: Some(document.id.name.clone()),
             path: document.id.short_name().to_owned(),
             message: MESSAGE.to_owned(),
+            is_advice: false,
         })
 }
 

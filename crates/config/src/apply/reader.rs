@@ -38,6 +38,8 @@ pub(crate) struct Warning {
     pub(crate) document: Option<Arc<str>>,
     pub(crate) path: String,
     pub(crate) message: String,
+    /// Whether a document may be published with it.
+    pub(crate) is_advice: bool,
 }
 
 impl fmt::Display for Warning {
@@ -67,12 +69,22 @@ impl Reader<'_> {
     /// Warns about the value at a path. The configuration still takes effect. The warning is logged
     /// once, and reported to the store with the document that sets the path.
     pub fn warn(&self, path: &str, message: impl Into<String>) {
+        self.add_warning(path, message.into(), false);
+    }
+
+    /// Like [`warn`](Self::warn), for a value that can be intended. Its publication is not refused.
+    pub fn advise(&self, path: &str, message: impl Into<String>) {
+        self.add_warning(path, message.into(), true);
+    }
+
+    fn add_warning(&self, path: &str, message: String, is_advice: bool) {
         let mut warnings = self.warnings.borrow_mut();
         if warnings.len() < WARNINGS_MAX && !is_unknown(tree::lookup(&self.snapshot.tree, path)) {
             warnings.insert(Warning {
                 document: self.snapshot.documents.origin(path),
                 path: path.to_owned(),
-                message: message.into(),
+                message,
+                is_advice,
             });
         }
     }

@@ -339,8 +339,9 @@ fn documents(applier: &Applier) -> DocumentSet {
 
 /// Fails if there are warnings that do not belong to another document.
 fn refuse_warnings<'a>(warnings: impl Iterator<Item = &'a Warning>, document: &str) -> Result<()> {
-    let mut own =
-        warnings.filter(|warning| warning.document.as_deref().is_none_or(|n| n == document));
+    let mut own = warnings
+        .filter(|warning| !warning.is_advice)
+        .filter(|warning| warning.document.as_deref().is_none_or(|n| n == document));
     let Some(first) = own.next() else {
         return Ok(());
     };

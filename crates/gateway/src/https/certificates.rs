@@ -1,8 +1,8 @@
 //! [`Certificates`]: those in files, and those from ACME.
 
-use std::{path::Path, sync::Arc};
+use std::{fs, path::Path, sync::Arc};
 
-use catena_acme::Acme;
+use catena_acme::{Acme, Binding};
 use catena_app::{
     Service,
     module::{CONFIG_KEY_VARIABLE, Context, ModuleSettings},
@@ -11,7 +11,7 @@ use catena_config::Keyring;
 use catena_middleware::serve::{MoreCertificates, ServerTls, ServerTlsFiles};
 use catena_tls::{ServerCertificates, Trust};
 
-use crate::settings::{ACME, ACME_CA, REDIRECT_LISTEN, TLS_CERT, TLS_CLIENT_CA, TLS_KEY};
+use crate::settings::{ACME, ACME_CA, ACME_EAB, REDIRECT_LISTEN, TLS_CERT, TLS_CLIENT_CA, TLS_KEY};
 
 /// The certificates of a gateway. Without files of its own, it also presents that of `--tls-cert`.
 #[derive(Clone)]
@@ -35,6 +35,9 @@ impl Certificates {
 
         if trust(settings)?.is_some() && !has_acme {
             return Err("--gateway-acme-ca has no effect without --gateway-acme".to_owned());
+        }
+        if binding(settings)?.is_some() && !has_acme {
+            return Err("--gateway-acme-eab has no effect without --gateway-acme".to_owned());
         }
         if has_acme && keyring.ids().next().is_none() {
             return Err(format!(
@@ -65,6 +68,7 @@ impl Certificates {
             namespace: app.namespace(),
             directory,
             trust: trust(settings)?,
+            binding: binding(settings)?,
             keyring: context.keyring().clone(),
         })
         .map_err(|error| error.to_string())?;
@@ -91,17 +95,39 @@ impl Certificates {
     }
 
     /// Sets the hosts of the routes. ACME serves those that no file covers.
-    pub(crate) fn set_hosts(&self, mut hosts: Vec<String>) {
-        let Some(acme) = &self.acme else {
-            return;
-        };
+    pub(crate) fn set_hosts(&self, hosts: Vec<String>) {
+        if let Some(acme) = &self.acme {
+            acme.set_hosts(self.without_file(hosts));
+        }
+    }
+
+    /// The hosts that are left to ACME, although it cannot certify them.
+    pub(crate) fn uncertifiable(&self, mut hosts: Vec<String>) -> Vec<String> {
+        hosts.retain(|host| self.acme.is_some() && !catena_acme::is_domain(host));
+        match hosts.is_empty() {
+            true => hosts,
+            false => self.without_file(hosts),
+        }
+    }
+
+    fn without_file(&self, mut hosts: Vec<String>) -> Vec<String> {
         let mut own = ServerCertificates::default();
         for pair in &self.files {
             let _reported_by_the_server = own.read(&pair.certificate, &pair.key);
         }
         hosts.retain(|host| !own.has_file_for(host));
-        acme.set_hosts(hosts);
+        hosts
     }
+}
+
+fn binding(settings: &ModuleSettings) -> Result<Option<Binding>, String> {
+    let Some(path) = settings.get(&ACME_EAB) else {
+        return Ok(None);
+    };
+    let text = fs::read_to_string(&path)
+        .map_err(|error| format!("cannot read --gateway-acme-eab {path}: {error}"))?;
+    let binding = catena_text::trim(&text).parse().map(Some);
+    binding.map_err(|error| format!("--gateway-acme-eab {path}: {error}"))
 }
 
 fn trust(settings: &ModuleSettings) -> Result<Option<Trust>, String> {

@@ -13,16 +13,17 @@ use catena_middleware::{
     Chain, Error, RequestContext, Result,
     admit::host::Hosts,
     chain::{ChainService, RouteRules},
+    path::{authority, host},
     reasons,
 };
 use http::StatusCode;
 use tower::Layer;
 
-use crate::routing::{authority, host, permanent_redirect};
+use super::Challenge;
+use crate::routing::permanent_redirect;
 
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
-const CHALLENGES: &str = "/.well-known/acme-challenge/";
 
 /// The address of the port for plain HTTP, if there is one.
 pub fn redirect_address(values: &Values) -> Option<String> {
@@ -92,8 +93,8 @@ impl PlainPort {
         }
 
         let host = host(request).ok_or_else(|| Error::of(&reasons::HOST_REQUIRED))?;
-        if let (Some(acme), Some(token)) = (&self.acme, path.strip_prefix(CHALLENGES))
-            && let Some(answer) = acme.challenge(&host, token).await
+        if let Some(challenge) = Challenge::of(self.acme.as_ref(), request)
+            && let Some(answer) = challenge.answer().await
         {
             return Ok(answer.into_response());
         }

@@ -7,8 +7,9 @@ use axum::{body::Body, response::IntoResponse};
 use catena_app::App;
 use catena_middleware::{
     Result,
+    admit::target::normalize,
     long_requests::RELEASE_ADMISSION,
-    path::{PathRules, Spelling},
+    path::{PathPattern, PathRules, Spelling, host},
     protocol::Protocol,
 };
 use catena_redis::Redis;
@@ -126,7 +127,9 @@ impl Policies {
     /// The policy for a request.
     pub(crate) fn find(&self, request: &Request<Body>) -> Arc<Policy> {
         let table = self.0.table.load();
-        let found = table.find(request.method(), request.uri().path());
+        let found = table
+            .find_ranked(&Spelling::of(request), |policy| host_rank(policy, request))
+            .next();
         found.unwrap_or(&self.0.others).clone()
     }
 
@@ -143,7 +146,11 @@ impl Policies {
             return Ok(further);
         }
         let spellings = Spelling::others(request, table.has_capitals())?;
-        for found in spellings.iter().flat_map(|other| table.find_all(other)) {
+        let rank = |policy: &Arc<Policy>| host_rank(policy, request);
+        for found in spellings
+            .iter()
+            .flat_map(|other| table.find_ranked(other, rank))
+        {
             let is_same = |known: &Arc<Policy>| Arc::ptr_eq(known, found);
             if !is_same(policy) && !further.iter().any(is_same) {
                 further.push(found.clone());
@@ -265,6 +272,13 @@ impl Policies {
     }
 }
 
+fn host_rank(policy: &Policy, request: &Request<Body>) -> Option<usize> {
+    match policy.hosts.is_empty() {
+        true => Some(0),
+        false => policy.hosts.rank(&host(request)?),
+    }
+}
+
 /// Exchanges the demand for shared limits with other gateways, until the gateway closes.
 fn start_exchange(app: &App, limits: SharedLimits) {
     let exchange = Exchange::new(app.kv(), app.namespace(), limits);
@@ -280,8 +294,9 @@ fn start_exchange(app: &App, limits: SharedLimits) {
 fn table(settings: &PolicySettings, policies: &[Arc<Policy>]) -> PathRules<Arc<Policy>> {
     let mut table = PathRules::default();
     for (path, policy) in settings.paths.iter().zip(policies) {
-        let is_valid = table.insert(&path.path, path.methods.clone(), policy.clone());
-        debug_assert!(is_valid, "the settings are validated");
+        let pattern =
+            PathPattern::parse(&normalize(&path.path)).expect("the settings are validated");
+        table.push(&pattern, path.methods.clone(), policy.clone());
     }
     table
 }

@@ -21,4 +21,6 @@ mod shedding;
 
 pub(crate) use admission::Admission;
 pub use middleware::Policies;
+pub(crate) use policy::RATE_LIMITED;
+pub(crate) use settings::LimitBy;
 pub use settings::PolicySettings;

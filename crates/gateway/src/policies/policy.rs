@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::body::Body;
-use catena_middleware::{Deadline, Error, Language, Reason, Result, reasons};
+use catena_middleware::{Deadline, Error, Language, Reason, Result, path::HostPatterns, reasons};
 use futures_util::TryFutureExt;
 use http::Request;
 
@@ -16,7 +16,8 @@ use super::{
     shedding::LoadShedder,
 };
 
-static RATE_LIMITED: Reason = Reason::new(429, "RATE_LIMITED", "请求过于频繁", "too many requests");
+pub(crate) static RATE_LIMITED: Reason =
+    Reason::new(429, "RATE_LIMITED", "请求过于频繁", "too many requests");
 
 static QUEUE_FULL: Reason = Reason::new(
     503,
@@ -39,6 +40,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct Policy {
     /// The name in errors and metrics.
     name: String,
+    pub(super) hosts: HostPatterns,
     limits: RateLimits,
     pool: Option<Arc<Pool>>,
     is_critical: bool,
@@ -79,6 +81,7 @@ impl Policy {
         });
 
         Self {
+            hosts: settings.hosts.clone(),
             limits: RateLimits::new(limits.collect(), redis),
             pool,
             is_critical: settings.is_critical,

@@ -35,7 +35,8 @@
 //! | `own_endpoints` | keeps broad routes from taking over logins and configuration |
 //! | `forward` | passes requests on to services |
 //! | `files`, `reply` | serve folders, redirects and fixed responses |
-//! | `network_rules` | applies `allow` and `deny` |
+//! | `restrictions` | applies `allow`, `deny` and blocks, also to the requests of other routes |
+//! | `site` | has the pages for errors, and closes a host for maintenance |
 //! | `single_writer` | lets one region at a time serve a route |
 //! | `region_check` | checks the gateway's region, and the services of such routes |
 //!
@@ -45,24 +46,26 @@
 
 mod files;
 mod forward;
-mod network_rules;
 mod options;
 mod own_endpoints;
 mod region_check;
 mod reply;
+mod restrictions;
 mod router;
 mod row;
 mod settings;
 mod single_writer;
+mod site;
 mod table;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use files::read_page;
 pub(crate) use options::RouteOptions;
 pub(crate) use reply::permanent_redirect;
 pub use router::Routing;
 pub(crate) use router::{RESERVED_PATHS, respond};
 pub use row::RouteRow;
+pub(crate) use settings::{EXTERNAL, networks};
 pub use settings::{RouteSettings, RoutingSettings};
-pub(crate) use settings::{authority, host};
 use single_writer::SingleWriter;

@@ -3,15 +3,17 @@
 
 use std::{
     collections::HashMap,
+    path::PathBuf,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use arc_swap::ArcSwap;
-use axum::{Router, body::Body};
+use axum::{Router, body::Body, response::IntoResponse};
+use catena_acme::Acme;
 use catena_app::{
     App, StartError,
-    auth::{AuthSettings, Authenticator, BuiltInRoute},
+    auth::{AuthSettings, Authenticator, BuiltInRoute, PublicChallenge},
     module::Context,
 };
 use catena_middleware::{
@@ -21,6 +23,7 @@ use catena_middleware::{
     compression::Compression,
     error::{Error, Result, reasons},
     future::boxed,
+    path::{HostPatterns, for_host},
     protocol::Protocol,
 };
 use catena_registry::ServiceName;
@@ -30,17 +33,18 @@ use http::{Method, Request, Response, Uri, uri::PathAndQuery};
 use tower::ServiceExt;
 
 use super::{
-    RouteOptions, RouteSettings, RoutingSettings, SingleWriter,
+    RouteOptions, RouteSettings, RoutingSettings, SingleWriter, files,
     forward::{Route, UpstreamClient},
-    network_rules::NetworkRules,
     options::Shared,
     own_endpoints::is_own_path,
     region_check::RegionCheck,
     reply,
-    settings::{Address, Target},
+    restrictions::Restrictions,
+    settings::Address,
+    site::Site,
     table::RouteTable,
 };
-use crate::routes::Group;
+use crate::{https::Challenge, routes::Group, web::SiteSettings};
 
 /// Paths that always belong to the gateway. Configured routes do not apply to them.
 pub(crate) const RESERVED_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
@@ -52,6 +56,7 @@ pub struct Routing {
     authenticator: Option<Authenticator>,
     /// The groups of its own routes that the gateway serves.
     pub(crate) served: Arc<OnceLock<Vec<Group>>>,
+    pub(crate) acme: Arc<OnceLock<Arc<Acme>>>,
     transcoder: Transcoder,
     compression: Compression,
     routes: Arc<ArcSwap<Routes>>,
@@ -64,7 +69,12 @@ pub struct Routing {
 #[derive(Default)]
 struct Routes {
     table: RouteTable,
-    networks: NetworkRules,
+    restrictions: Restrictions,
+    sites: Vec<(HostPatterns, Arc<Site>)>,
+    /// The routes that serve files.
+    folder_routes: Vec<Arc<RouteSettings>>,
+    /// The value of `--gateway-folders`.
+    allowed_folders: Vec<PathBuf>,
     request_timeout: Option<Duration>,
     /// In the order of the settings.
     routes: Vec<Arc<Route>>,
@@ -80,11 +90,12 @@ enum FoundRoute {
     Annotated(AnnotatedMatch, Transcoder),
     /// Configured routes have the path, but only for these methods.
     OtherMethods(Vec<Method>),
+    Challenge(Box<Challenge>),
 }
 
 /// The address of a job was checked when the job was accepted, and jobs have their own timeout.
 #[derive(Clone, Copy, PartialEq)]
-enum Sender {
+pub(super) enum Sender {
     Client,
     Job,
 }
@@ -95,6 +106,7 @@ impl Routing {
             app: app.clone(),
             authenticator: app.authenticator(),
             served: Arc::default(),
+            acme: Arc::default(),
             transcoder,
             compression,
             routes: Arc::default(),
@@ -130,13 +142,12 @@ impl Routing {
     }
 
     /// Uses these routes from the next request on.
-    pub(crate) fn apply(&self, settings: &RoutingSettings, options: RouteOptions) {
-        for route in &settings.routes {
-            if let Target::Folder(folder) = &route.target {
-                folder.report_mistakes(&options.folders);
-            }
-        }
-
+    pub(crate) fn apply(
+        &self,
+        settings: &RoutingSettings,
+        sites: &[SiteSettings],
+        options: RouteOptions,
+    ) {
         let shared = Arc::new(Shared {
             options,
             transcoder: self.transcoder.clone(),
@@ -158,11 +169,36 @@ impl Routing {
         let routes = settings
             .routes
             .iter()
-            .map(|route| Arc::new(Route::new(route.clone(), &mut upstream, shared.clone())));
+            .zip(settings.labels())
+            .map(|(route, label)| {
+                Arc::new(Route::new(
+                    route.clone(),
+                    label.into(),
+                    &mut upstream,
+                    shared.clone(),
+                ))
+            });
         let routes = routes.collect();
+
+        let folders = &shared.options.folders;
+        let sites = sites.iter().map(|settings| {
+            let site = Site {
+                settings: settings.clone(),
+                folders: folders.clone(),
+            };
+            (settings.hosts.clone(), Arc::new(site))
+        });
+        let folder_routes = settings
+            .routes
+            .iter()
+            .filter(|route| route.folder().is_some());
+
         self.routes.store(Arc::new(Routes {
             table: RouteTable::new(&settings.routes),
-            networks: NetworkRules::new(&settings.routes),
+            restrictions: Restrictions::new(&settings.routes),
+            sites: sites.collect(),
+            folder_routes: folder_routes.cloned().collect(),
+            allowed_folders: folders.clone(),
             request_timeout: shared.options.request_timeout,
             routes,
             upstreams,
@@ -198,7 +234,16 @@ impl Routing {
             return Ok(None);
         }
 
+        if let Some(rules) = self.find_challenge(request) {
+            return Ok(Some(rules));
+        }
+
         let routes = self.routes.load();
+        let site = for_host(&routes.sites, request).filter(|_| sender == Sender::Client);
+        if let Some(site) = site {
+            site.offer_pages(request);
+        }
+
         let found = routes
             .table
             .find(request)
@@ -214,7 +259,20 @@ impl Routing {
             };
         };
 
-        let route = route.clone();
+        if let Some(folder) = route.settings.folder()
+            && (self.authenticator.is_some() || !routes.restrictions.is_empty())
+            && let Some(file) = folder.locate(&route.settings, &routes.allowed_folders, request)
+        {
+            let aliases = files::aliases(&file, &route.settings, &routes.folder_routes, request);
+            request.extensions_mut().insert(aliases);
+        }
+
+        // A refusal is recorded for the route too.
+        let verdict = routes.restrictions.check(sender, &route.settings, request);
+        let route = match verdict {
+            Ok(Some(block)) => routes.routes[block].clone(),
+            Ok(None) | Err(_) => route.clone(),
+        };
         if let Some(context) = RequestContext::current() {
             context.set_route(route.label());
             if let Some(request) = context.gateway() {
@@ -222,8 +280,9 @@ impl Routing {
             }
         }
 
-        if sender == Sender::Client {
-            routes.networks.check(&route.settings, request)?;
+        verdict?;
+        if let Some(site) = site {
+            site.admit(&route.settings, request)?;
         }
         route.keep_encoding_if_needed(request);
 
@@ -240,6 +299,23 @@ impl Routing {
                 false => FoundRoute::Configured(route),
             });
         Ok(Some(rules))
+    }
+
+    /// No route and no access rule applies to the challenges of the gateway's own orders.
+    fn find_challenge(&self, request: &mut Request<Body>) -> Option<RouteRules> {
+        let challenge =
+            Challenge::of(self.acme.get(), request).filter(Challenge::is_for_own_host)?;
+        request
+            .extensions_mut()
+            .insert(FoundRoute::Challenge(challenge.into()));
+        request.extensions_mut().insert(PublicChallenge);
+
+        Some(RouteRules {
+            timeout: None,
+            body_bytes_max: None,
+            is_for_host: true,
+            is_forwarded: false,
+        })
     }
 
     /// Whether the gateway answers a request itself, although a route matches.
@@ -323,6 +399,12 @@ pub(crate) fn respond(
             request.method(),
             &allowed,
         ))),
+        FoundRoute::Challenge(challenge) => boxed(|| async move {
+            let answer = challenge.answer().await;
+            answer
+                .ok_or_else(|| Error::of(&reasons::NOT_FOUND))
+                .into_response()
+        }),
         FoundRoute::Configured(route) => boxed(|| async move {
             let response = route.respond(&mut request, protocol).await;
             response.unwrap_or_else(error_response)

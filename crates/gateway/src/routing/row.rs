@@ -68,7 +68,7 @@ impl RouteSettings {
             .then(|| "client address".to_owned());
         let common = RouteRow {
             methods: or_wildcard(methods.join(",")),
-            host: or_wildcard(Vec::from_iter(conditions.host_names()).join(",")),
+            host: or_wildcard(Vec::from_iter(conditions.hosts.iter()).join(",")),
             path: self.path.as_str().to_owned(),
             conditions: headers
                 .chain(cookies)

@@ -231,6 +231,7 @@ impl Follower {
 
         let (url, _path) = BaseUrl::split(&writer.gateway).ok_or("its gateway is not a URL")?;
         let gateways = Servers {
+            name: None,
             urls: vec![url],
             roots: self.roots.clone(),
         };

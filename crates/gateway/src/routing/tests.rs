@@ -190,6 +190,8 @@ fn an_option_is_accepted_only_with_the_targets_that_use_it() {
         ("rewrite", json!("/b"), &["service", "url", "folder"]),
         ("fallback", json!("/index.html"), &["folder"]),
         ("body", json!("text"), &["status"]),
+        ("html-pages", json!(true), &["folder"]),
+        ("name", json!("b"), &["url"]),
     ];
 
     for (key, value, accepting) in options {
@@ -311,5 +313,9 @@ fn open_route_below_a_restricted_one_gets_a_warning() {
         {"path": "/admin/{*rest}", "host": "a.example", "service": "b", "headers": {"x-canary": "1"}},
     ]));
     let keys = Vec::from_iter(settings.warnings().into_iter().map(|(key, _)| key));
-    assert_eq!(keys, ["5.path", "6.path"]);
+    assert_eq!(keys, ["6.path"]);
+
+    // These are for other hosts too, so the restriction holds for them.
+    let overlapping = settings.overlaps().into_iter().map(|(index, _)| index);
+    assert_eq!(Vec::from_iter(overlapping), [3, 5]);
 }

@@ -5,6 +5,9 @@
 //! - [`request_table`]: a table of valid and invalid requests, over HTTP/1.1 and HTTP/2;
 //! - [`access_rules`]: which requests need a token, and with which scopes;
 //! - [`rule_bypasses`]: other spellings of a request, other paths of an operation, proxies;
+//! - [`restrictions`]: generated routes and access rules, against a model;
+//! - [`sites`]: files, pages for errors, and the settings of single hosts;
+//! - [`auth_request`]: routes that ask a service;
 //! - [`own_endpoints`]: broad rules and routes, and rules for hosts;
 //! - [`api_documentation`]: `/openapi.json` describes what the routes really do;
 //! - [`browsers`]: what web pages of other sites may do;
@@ -21,6 +24,7 @@
 mod access_rules;
 mod annotated_routes;
 mod api_documentation;
+mod auth_request;
 mod browsers;
 mod canary;
 mod compression;
@@ -33,4 +37,6 @@ mod own_endpoints;
 mod own_projects;
 mod policies;
 mod request_table;
+mod restrictions;
 mod rule_bypasses;
+mod sites;

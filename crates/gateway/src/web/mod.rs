@@ -1,4 +1,4 @@
-//! Features for browsers: cross-origin requests (CORS) and compressed responses.
+//! Features for browsers: cross-origin requests (CORS), compressed responses, and pages for errors.
 //!
 //! The settings are the table `gateway.web` of configuration documents. Changes apply from the next
 //! request on:
@@ -13,9 +13,11 @@
 
 mod cors;
 mod settings;
+mod site;
 
-use catena_middleware::{compression::Compression, cors::Cors};
+use catena_middleware::{compression::Compression, cors::Cors, path::HostPatterns};
 pub use settings::WebSettings;
+pub(crate) use site::{MAINTENANCE_PAGE, SiteSettings};
 
 /// The features for browsers, which the middleware applies to all responses. Clones share the
 /// settings.
@@ -34,8 +36,16 @@ impl Web {
     }
 
     pub(crate) fn apply(&self, settings: &WebSettings) {
-        let cors = settings.cors.as_ref();
-        self.cors.set(cors.map(|cors| cors.rules.clone()));
+        let of_sites = settings
+            .sites
+            .iter()
+            .map(|site| (site.hosts.clone(), &site.cors));
+        let all = [(HostPatterns::default(), &settings.cors)]
+            .into_iter()
+            .chain(of_sites);
+        self.cors.set_for_hosts(
+            all.filter_map(|(hosts, cors)| Some((hosts, cors.as_ref()?.rules.clone()))),
+        );
         self.compression.set(settings.compression);
     }
 }

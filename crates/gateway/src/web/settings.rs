@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Deserializer};
 
-use super::cors::CorsSettings;
+use super::{SiteSettings, cors::CorsSettings, site::sites};
 use crate::invalid::table;
 
 /// The settings of the features for browsers.
@@ -12,15 +12,23 @@ pub struct WebSettings {
     pub(super) cors: Option<CorsSettings>,
     /// Whether responses are compressed.
     pub(super) compression: bool,
+    pub(crate) sites: Vec<SiteSettings>,
 }
 
 impl WebSettings {
     /// The settings that cannot work as they are written: their keys, such as `cors.methods`, and what
     /// to write instead.
     pub fn warnings(&self) -> Vec<(String, String)> {
-        let warnings = self.cors.iter().flat_map(|cors| &cors.warnings);
-        let warnings = warnings.map(|(key, text)| (format!("cors.{key}"), (*text).to_owned()));
-        warnings.collect()
+        let of_sites = self.sites.iter().enumerate();
+        let of_sites = of_sites.map(|(index, site)| (format!("sites.{index}.cors"), &site.cors));
+
+        let mut warnings = Vec::new();
+        for (table, cors) in of_sites.chain([("cors".to_owned(), &self.cors)]) {
+            for (key, text) in cors.iter().flat_map(|cors| &cors.warnings) {
+                warnings.push((format!("{table}.{key}"), (*text).to_owned()));
+            }
+        }
+        warnings
     }
 }
 
@@ -29,6 +37,7 @@ impl Default for WebSettings {
         Self {
             cors: None,
             compression: compresses(),
+            sites: Vec::new(),
         }
     }
 }
@@ -40,6 +49,8 @@ struct Fields {
     cors: Option<CorsSettings>,
     #[serde(default = "compresses")]
     compression: bool,
+    #[serde(default, deserialize_with = "sites")]
+    sites: Vec<SiteSettings>,
 }
 
 fn compresses() -> bool {
@@ -48,7 +59,15 @@ fn compresses() -> bool {
 
 impl<'de> Deserialize<'de> for WebSettings {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let Fields { cors, compression } = table(from, "a table with `cors` or `compression`")?;
-        Ok(Self { cors, compression })
+        let Fields {
+            cors,
+            compression,
+            sites,
+        } = table(from, "a table with `cors` or `compression`")?;
+        Ok(Self {
+            cors,
+            compression,
+            sites,
+        })
     }
 }

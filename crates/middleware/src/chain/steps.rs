@@ -82,7 +82,7 @@ impl Steps {
         observer.access_log.clone_from(&self.access_log);
 
         let work = pin!(context.clone().scope(async {
-            let response = match self.admit(&context, cors.as_ref(), inner, request).await {
+            let mut response = match self.admit(&context, cors.as_ref(), inner, request).await {
                 Ok(response) => response,
                 Err(error) => {
                     let accepted = content::accepted(&context, &error);
@@ -91,6 +91,9 @@ impl Steps {
                     response
                 }
             };
+            if let Some(request) = context.gateway() {
+                request.show_error_page(&mut response);
+            }
             observer.observe(without_body_for_head(context.method(), response))
         }));
 

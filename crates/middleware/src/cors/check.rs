@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use arc_swap::ArcSwapOption;
+use arc_swap::ArcSwap;
 use axum::body::Body;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode,
@@ -15,7 +15,10 @@ use http::{
 };
 
 use super::OriginPattern;
-use crate::error::{Error, Result, reasons};
+use crate::{
+    error::{Error, Result, reasons},
+    path::{HostPatterns, for_host},
+};
 
 /// The response headers that permit a page to read the response.
 static PERMISSION_HEADERS: [HeaderName; 3] = [
@@ -44,19 +47,30 @@ pub struct CorsRules {
 /// Checks the origin of requests. Clones share the rules.
 #[derive(Clone, Debug, Default)]
 pub struct Cors {
-    rules: Arc<ArcSwapOption<CorsRules>>,
+    rules: Arc<ArcSwap<RulesByHost>>,
 }
+
+type RulesByHost = Vec<(HostPatterns, Arc<CorsRules>)>;
 
 impl Cors {
     /// Uses these rules from the next request on. Without rules, requests and responses are not
     /// changed.
     pub fn set(&self, rules: Option<CorsRules>) {
-        self.rules.store(rules.map(Arc::new));
+        self.set_for_hosts(rules.map(|rules| (HostPatterns::default(), rules)));
+    }
+
+    /// Like [`set`](Self::set). A request gets the rules that name its host most closely.
+    #[doc(hidden)]
+    pub fn set_for_hosts(&self, rules: impl IntoIterator<Item = (HostPatterns, CorsRules)>) {
+        let rules = rules
+            .into_iter()
+            .map(|(hosts, rules)| (hosts, Arc::new(rules)));
+        self.rules.store(Arc::new(rules.collect()));
     }
 
     /// Checks a request. `None` without rules.
     pub(crate) fn check(&self, request: &Request<Body>) -> Option<CorsCheck> {
-        let rules = self.rules.load_full()?;
+        let rules = for_host(&self.rules.load(), request)?.clone();
         let mut origins = request.headers().get_all(ORIGIN).iter();
         let (origin, other) = (origins.next(), origins.next());
         let is_listed = |origin: &&HeaderValue| {

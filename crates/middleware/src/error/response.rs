@@ -10,7 +10,7 @@ use http::{HeaderValue, StatusCode, header};
 use serde::Serialize;
 
 use super::Error;
-use crate::{request::RequestContext, validate::Violation};
+use crate::{gateway_request::OwnError, request::RequestContext, validate::Violation};
 
 /// The longest `Retry-After`.
 pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
@@ -56,6 +56,7 @@ impl IntoResponse for Error {
         }
 
         let mut response = Response::new(Body::from(body));
+        response.extensions_mut().insert(OwnError);
         *response.status_mut() =
             StatusCode::from_u16(self.code()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
 

@@ -11,18 +11,24 @@
 //! one for `/files/*.js`, is no error. [`RuleCheck`] reports it as a warning.
 
 mod check;
+mod hosts;
 mod methods;
+mod overlap;
 mod pattern;
 mod rules;
 mod spelling;
 mod tree;
 
 pub use check::{CheckedRules, RuleCheck};
+#[doc(hidden)]
+pub use hosts::{HostPatterns, authority, for_host, host};
 pub use methods::Methods;
+#[doc(hidden)]
+pub use overlap::Scope;
 pub use pattern::PathPattern;
 #[doc(hidden)]
 pub use pattern::Segment;
 pub use rules::PathRules;
 #[doc(hidden)]
-pub use spelling::Spelling;
+pub use spelling::{FileAliases, Spelling};
 pub use tree::PathTree;

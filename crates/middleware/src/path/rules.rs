@@ -13,6 +13,8 @@ use crate::admit::target::normalize;
 pub struct PathRules<T> {
     /// The rules, grouped by path.
     groups: Vec<Vec<Rule<T>>>,
+    /// The path of each group, as it is written and in lower case.
+    patterns: Vec<(PathPattern, PathPattern)>,
     /// The position of the group for each path.
     paths: PathTree<Option<usize>>,
     /// The positions of the groups for each path in lower case.
@@ -45,6 +47,7 @@ impl<T> Default for PathRules<T> {
     fn default() -> Self {
         Self {
             groups: Vec::new(),
+            patterns: Vec::new(),
             paths: PathTree::default(),
             folded_paths: PathTree::default(),
             has_capitals: false,
@@ -98,6 +101,7 @@ impl<T> PathRules<T> {
             self.has_capitals |= folded != *pattern;
             self.folded_paths.entry(&folded).push(position);
             self.groups.push(Vec::new());
+            self.patterns.push((pattern.clone(), folded));
         }
         &mut self.groups[position]
     }
@@ -144,6 +148,47 @@ impl<T> PathRules<T> {
         };
         let folded = groups.into_iter().flatten().filter_map(in_group);
         exact.into_iter().chain(folded)
+    }
+
+    /// Like [`find_ranked`](Self::find_ranked), but finds all matching rules that have no exception for
+    /// the request. An exception is a matching rule with a narrower path, and at least the same
+    /// `host_rank`.
+    #[doc(hidden)]
+    pub fn find_overlapping(
+        &self,
+        spelling: &Spelling<'_>,
+        rank: impl Fn(&T) -> Option<usize> + Copy,
+        host_rank: impl Fn(&T) -> Option<usize>,
+    ) -> Vec<&T> {
+        let mut matching = Vec::new();
+        let mut add = |groups: &[usize]| {
+            for &group in groups {
+                let (written, folded) = &self.patterns[group];
+                let path = if spelling.ignores_case {
+                    folded
+                } else {
+                    written
+                };
+                let rule = self.find_in_group(group, &spelling.method, rank);
+                matching.extend(rule.map(|rule| (path, rule)));
+            }
+            None::<()>
+        };
+        let path = normalize(&spelling.path);
+        match spelling.ignores_case {
+            true => self.folded_paths.find(&path, |groups| add(groups)),
+            false => self.paths.find(&path, |group| add(group.as_slice())),
+        };
+
+        let has_exception = |path: &PathPattern, rule: &T| {
+            matching.iter().any(|(inner, other)| {
+                !inner.covers(path) && path.covers(inner) && host_rank(other) >= host_rank(rule)
+            })
+        };
+        let holding = matching
+            .iter()
+            .filter(|(path, rule)| !has_exception(path, rule));
+        holding.map(|(_, rule)| *rule).collect()
     }
 
     fn find_in_group(

@@ -49,6 +49,11 @@ const PATH_CHANGES: [fn(&str) -> String; 7] = [
     |path| before_semicolon(&with_plain_semicolons(path)),
 ];
 
+/// The extension of a request for a file that other paths serve too, as `/staff/index.html` does for
+/// `/staff/`.
+#[derive(Clone, Debug)]
+pub struct FileAliases(pub Vec<String>);
+
 /// A method and a path for which rules are looked up.
 #[derive(Debug)]
 pub struct Spelling<'a> {
@@ -115,6 +120,15 @@ impl<'a> Spelling<'a> {
             }
         }
         Ok(spellings)
+    }
+
+    /// The [`FileAliases`] of a request. The restrictions for them hold, except those that match the
+    /// request itself, for which it may have an exception.
+    pub fn of_file<B>(request: &'a Request<B>) -> impl Iterator<Item = Self> {
+        let aliases = request.extensions().get().into_iter();
+        aliases
+            .flat_map(|FileAliases(paths)| paths)
+            .map(|path| Self::new(request.method(), path))
     }
 
     /// The method.

@@ -32,6 +32,10 @@ pub struct TrustedProxies(Arc<[Network]>);
 #[derive(Clone, Copy, Debug)]
 pub struct TrustedProxy(pub SocketAddr);
 
+/// The extension of requests that a trusted proxy has passed on without a usable address of the client.
+#[derive(Clone, Copy, Debug)]
+struct UnknownClient;
+
 /// An IPv6 network. IPv4 networks are mapped to IPv6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
@@ -101,7 +105,10 @@ impl TrustedProxies {
         }
         request.extensions_mut().insert(TrustedProxy(peer));
 
-        let hops = self.hops(request.headers());
+        let (hops, is_complete) = self.hops(request.headers());
+        if !is_complete {
+            request.extensions_mut().insert(UnknownClient);
+        }
         if let Some(client) = hops.last() {
             request.extensions_mut().insert(Peer(*client));
         }
@@ -113,21 +120,37 @@ impl TrustedProxies {
         };
     }
 
-    /// The addresses that trusted proxies have reported. The last one is the client. If a proxy reports
-    /// something other than an address, such as `unknown`, that proxy counts as the client.
-    fn hops(&self, headers: &HeaderMap) -> Vec<SocketAddr> {
+    /// The addresses that trusted proxies have reported, and whether the last one is the client. It is not
+    /// if a proxy reports something like `unknown`, or reports its client only in another header.
+    fn hops(&self, headers: &HeaderMap) -> (Vec<SocketAddr>, bool) {
         let lines = headers.get_all(FORWARDED_FOR).iter().rev();
         let items = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
         let items = items.filter(|item| !item.trim_ascii().is_empty());
         let mut hops = Vec::new();
-        for hop in items.map_while(parse_forwarded) {
+        for item in items {
+            let Some(hop) = parse_forwarded(item) else {
+                return (hops, false);
+            };
             hops.push(hop);
             if !self.contains(hop.ip()) {
                 break;
             }
         }
-        hops
+
+        let has_other_header =
+            headers.contains_key("forwarded") || headers.contains_key("x-real-ip");
+        let is_complete = !hops.is_empty() || !has_other_header;
+        (hops, is_complete)
     }
+}
+
+/// The address of the client, for decisions about access. `None` if only that of a proxy is known.
+pub fn known_client(extensions: &Extensions) -> Option<IpAddr> {
+    let Peer(address) = extensions.get()?;
+    extensions
+        .get::<UnknownClient>()
+        .is_none()
+        .then_some(address.ip())
 }
 
 /// The address from which the connection of a request comes: that of a trusted proxy, or else that of

@@ -9,6 +9,7 @@ use std::{
     },
 };
 
+use axum::response::Response;
 use catena_util::secrets::attributes::without_secrets;
 use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri, Version, header};
 use parking_lot::Mutex;
@@ -18,6 +19,16 @@ pub trait ConfiguredRoute: Send + Sync {
     /// Changes the headers of each response, including the gateway's own errors.
     fn finish(&self, status: StatusCode, headers: &mut HeaderMap);
 }
+
+/// The pages that a site shows to browsers in place of the gateway's own errors.
+pub trait ErrorPages: Send + Sync {
+    /// The HTML for a status, if there is any.
+    fn page(&self, status: StatusCode) -> Option<Vec<u8>>;
+}
+
+/// The extension of a response with an [`Error`](crate::Error) in JSON.
+#[derive(Clone, Copy)]
+pub(crate) struct OwnError;
 
 /// A request as the client has sent it, and what the gateway has learned about it since.
 #[derive(Default)]
@@ -30,6 +41,7 @@ pub struct GatewayRequest {
     user: OnceLock<String>,
     pub(crate) instance: Mutex<Option<Arc<dyn Display + Send + Sync>>>,
     pub(crate) route: OnceLock<Arc<dyn ConfiguredRoute>>,
+    error_pages: OnceLock<Arc<dyn ErrorPages>>,
     is_for_absent_service: AtomicBool,
 }
 
@@ -64,6 +76,29 @@ impl GatewayRequest {
     /// Records the configured route.
     pub fn set_route(&self, route: Arc<dyn ConfiguredRoute>) {
         self.route.get_or_init(|| route);
+    }
+
+    /// Records the pages for errors.
+    pub fn set_error_pages(&self, pages: Arc<dyn ErrorPages>) {
+        self.error_pages.get_or_init(|| pages);
+    }
+
+    /// Replaces the JSON of an error with its page. The errors of upstreams stay as they are.
+    pub(crate) fn show_error_page(&self, response: &mut Response) {
+        if let Some(pages) = self.error_pages.get()
+            && response.extensions().get::<OwnError>().is_some()
+            && let Some(page) = pages.page(response.status())
+        {
+            let headers = response.headers_mut();
+            headers.remove(header::CONTENT_LENGTH);
+            headers.remove(header::CONTENT_ENCODING);
+            headers.insert(
+                header::CONTENT_TYPE,
+                HeaderValue::from_static("text/html; charset=utf-8"),
+            );
+            headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+            *response.body_mut() = page.into();
+        }
     }
 
     /// Records that the gateway has never seen an instance of the called service. Returns whether that

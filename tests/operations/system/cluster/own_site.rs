@@ -31,6 +31,7 @@ pub(super) async fn follow(site: &Site) -> Result<()> {
         dns_port: 53,
         challenge_port: 80,
         lifetime_seconds: 90 * 86_400,
+        binding_key: None,
     });
     let pebble = pebble.await?;
     for host in ["shop.example.com", "api.example.com"] {

@@ -13,6 +13,8 @@ use super::{
 };
 use crate::{Case, fixture::Chain, poll};
 
+const BINDING_KEY: &str = "0123456789abcdef0123456789abcdef0123456789ab_-yz";
+
 pub(crate) const CASES: &[Case] = &[
     case!(an_order_outlives_its_gateway_and_a_failing_renewal_alerts),
     case!(clients_get_the_certificate_of_their_host),
@@ -32,6 +34,7 @@ async fn an_order_outlives_its_gateway_and_a_failing_renewal_alerts(
         dns_port: free_port(),
         challenge_port: plain[1],
         lifetime_seconds: 45,
+        binding_key: Some(BINDING_KEY),
     });
     let pebble = pebble.await?;
     Tool::new(catena_binary().to_owned())
@@ -44,6 +47,9 @@ async fn an_order_outlives_its_gateway_and_a_failing_renewal_alerts(
     chain.set("gateway-built-in", "none");
     chain.set("gateway-acme", &pebble.directory);
     chain.set("gateway-acme-ca", &chain.path("pebble.pem"));
+    std::fs::write(chain.path("eab"), format!("team:{BINDING_KEY}\r\n"))?;
+    chain.set("gateway-acme-eab", &chain.path("eab"));
+
     for (name, port) in ["first", "second"].into_iter().zip(plain) {
         chain.gateway.address = format!("127.0.0.1:{}", free_port());
         chain.set("gateway-redirect-listen", &format!("127.0.0.1:{port}"));

@@ -12,12 +12,10 @@ use framework::{Tool, case, catena_binary, programs::MissingProgram};
 
 use crate::{Case, fixture::Chain, poll};
 
-pub(crate) const CASES: &[Case] = &[case!(
-    five_setups_of_nginx_and_caddy_give_the_same_responses
-)];
+pub(crate) const CASES: &[Case] = &[case!(setups_of_nginx_and_caddy_give_the_same_responses)];
 pub(crate) use {certificates::CASES as CERTIFICATE_CASES, routes::CASES as ROUTE_CASES};
 
-async fn five_setups_of_nginx_and_caddy_give_the_same_responses(_chain: &Chain) -> Result<()> {
+async fn setups_of_nginx_and_caddy_give_the_same_responses(_chain: &Chain) -> Result<()> {
     program("nginx")?;
     program("caddy")?;
     let script = framework::root().join("tests/operations/system/site/setups/compare.py");

@@ -22,6 +22,8 @@ pub(crate) struct Options<'a> {
     pub(crate) dns_port: u16,
     pub(crate) challenge_port: u16,
     pub(crate) lifetime_seconds: u32,
+    /// The key with the id `team`, if the CA requires external account binding.
+    pub(crate) binding_key: Option<&'a str>,
 }
 
 /// Writes a self-signed certificate to `{path}.pem`, and its key to `{path}.key`.
@@ -51,6 +53,8 @@ impl Pebble {
             "listenAddress": listen, "managementListenAddress": management, "httpPort": options.challenge_port,
             "certificate": dir.join("pebble.pem"), "privateKey": dir.join("pebble.key"),
             "certificateValidityPeriod": options.lifetime_seconds,
+            "externalAccountBindingRequired": options.binding_key.is_some(),
+            "externalAccountMACKeys": options.binding_key.map(|key| json!({"team": key})),
         }});
         let file = dir.join("pebble.json").display().to_string();
         fs::write(&file, settings.to_string())?;

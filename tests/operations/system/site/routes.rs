@@ -21,6 +21,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(one_broken_page_does_not_close_the_site),
     case!(the_collector_takes_protobuf_of_zipkin_but_no_form),
     case!(likely_mistakes_are_refused),
+    case!(an_unknown_client_passes_no_allow),
+    case!(status_shows_a_failing_setting_while_it_lasts),
     case!(the_access_log_has_each_request_without_secrets),
 ];
 
@@ -147,7 +149,7 @@ async fn no_spelling_avoids_a_guard(chain: &mut Chain) -> Result<()> {
         &[
             ("/admin/open", &["1 200"]),
             ("/debug/a", &["1 404"]),
-            ("//debug;x/a", &["1 403"]),
+            ("//debug;x/a", &["1 404"]),
             (
                 "/ -H x-role:root -H x_role:root",
                 &["x-role: guest", "!root"],
@@ -157,6 +159,51 @@ async fn no_spelling_avoids_a_guard(chain: &mut Chain) -> Result<()> {
             ("/assets/a.js", &["1 404", "x-a: b", "!max-age"]),
         ],
     )
+}
+
+async fn an_unknown_client_passes_no_allow(chain: &mut Chain) -> Result<()> {
+    chain.set("trusted-proxies", "127.0.0.1");
+    start(
+        chain,
+        "none",
+        "{ path: /, status: 200, allow: 127.0.0.0/8 }",
+    )
+    .await?;
+    check(
+        chain,
+        &[
+            ("/", &["1 200"]),
+            ("/ -H x-forwarded-for:unknown", &["1 403"]),
+            ("/ -H x-real-ip:192.0.2.1", &["1 403"]),
+        ],
+    )
+}
+
+async fn status_shows_a_failing_setting_while_it_lasts(chain: &mut Chain) -> Result<()> {
+    let (auth, folder) = (chain.path("auth.yaml"), chain.path("www"));
+    chain.set("collector-database", &chain.sqlite("collector"));
+    chain.set("collector-resolution", "1s");
+    chain.add("collector", &["collector"])?;
+
+    chain.catena(&format!("ctl auth init {auth}")).await?.ok()?;
+    let valid = fs::read(&auth)?;
+    chain.set("auth", &auth);
+    chain.set("gateway-folders", &chain.path(""));
+    start(chain, "none", &format!("{{ path: /, folder: '{folder}' }}")).await?;
+
+    let shows = async |expected: bool| {
+        let status = chain.catena("status").await.ok()?.stdout;
+        let lines = status.lines().filter(|line| !line.contains("incident"));
+        let checks = String::from_iter(lines);
+        let found = ["routes.0.folder", "change is rejected"].map(|text| checks.contains(text));
+        (found == [expected; 2]).then_some(())
+    };
+    fs::write(&auth, "auth: { acess: [] }")?;
+    poll("both settings fail", async || shows(true).await).await?;
+
+    fs::write(&auth, valid)?;
+    fs::create_dir(&folder)?;
+    poll("both settings work", async || shows(false).await).await
 }
 
 async fn one_broken_page_does_not_close_the_site(chain: &mut Chain) -> Result<()> {

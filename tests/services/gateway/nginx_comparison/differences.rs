@@ -95,8 +95,8 @@ fn gzip_in_requests(case: &Case, expected: &mut Exchange, found: &Exchange) {
 
 fn gzip_in_responses(case: &Case, expected: &mut Exchange, found: &Exchange) {
     let (request, response) = (&case.sent.request, &mut expected.response);
-    let is_compressible = response.body.len() >= 1024
-        && response.headers.contains_key("content-length")
+    let is_chunked = has(&case.sent.response, "transfer-encoding", "chunked");
+    let is_compressible = (is_chunked || response.body.len() >= 1024)
         && !has(response, "content-type", BINARY_TYPE)
         && !has(response, "content-encoding", "gzip")
         && !has(response, "etag", "\"7\"")
@@ -112,9 +112,11 @@ fn gzip_in_responses(case: &Case, expected: &mut Exchange, found: &Exchange) {
         response.headers.remove("accept-ranges");
         response.add("content-encoding", "gzip");
         let compressed = &found.response.body;
-        response
-            .headers
-            .insert("content-length", compressed.len().into());
+        if !is_chunked {
+            response
+                .headers
+                .insert("content-length", compressed.len().into());
+        }
         response.body = match decompress(compressed).as_ref() == Some(&response.body) {
             true => compressed.clone(),
             false => Bytes::from("the compressed body"),

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use catena_config::center::review::Effect;
-use catena_middleware::path::{PathPattern, Segment};
+use catena_middleware::path::{HostPatterns, PathPattern, Segment};
 use catena_registry::ServiceName;
 use serde_json::Value;
 
@@ -201,7 +201,10 @@ pub(super) fn with_suggestion(problem: String, near: Option<&str>) -> String {
 
 /// The path of a route, without its method.
 fn pattern(route: &str) -> Option<PathPattern> {
-    let path = route.rsplit(' ').next()?.trim_start_matches('/');
+    let path = HostPatterns::unqualified(route)
+        .rsplit(' ')
+        .next()?
+        .trim_start_matches('/');
     PathPattern::parse(&format!("/{path}"))
 }
 

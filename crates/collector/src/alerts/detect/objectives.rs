@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use catena_app::module::{DocumentResult, Reader};
-use catena_middleware::path::PathRules;
+use catena_middleware::path::{HostPatterns, PathRules};
 use http::Method;
 use serde::{Deserialize, Deserializer};
 
@@ -66,6 +66,7 @@ fn percentage<'de, D: Deserializer<'de>>(from: D) -> Result<Option<f64>, D::Erro
 /// The method and the path of a route such as `GET /users/{id}`. The name of a gRPC method or a topic
 /// counts as a path without a method.
 fn method_and_path(route: &str) -> (Option<Method>, String) {
+    let route = HostPatterns::unqualified(route);
     let (method, path) = route.trim().split_once(' ').unwrap_or(("", route));
     let path = format!("/{}", path.trim().trim_start_matches('/'));
     (method.to_ascii_uppercase().parse().ok(), path)

@@ -16,7 +16,7 @@ const RESET: HeaderName = HeaderName::from_static("ratelimit-reset");
 /// A rate limit, with the state of its clients.
 pub(crate) struct RateLimit {
     settings: LimitSettings,
-    limiter: RateLimiter<ClientKey>,
+    pub(super) limiter: RateLimiter<ClientKey>,
     shared: Option<Arc<SharedLimit>>,
     allowed: IntCounter,
     refused: IntCounter,

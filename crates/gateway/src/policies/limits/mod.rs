@@ -13,10 +13,12 @@ mod shared;
 use std::{sync::Arc, time::Duration};
 
 use axum::body::Body;
+use catena_app::Identity;
+use catena_middleware::client_address::known_client;
 use futures_util::future::BoxFuture;
 use http::Request;
 
-use super::settings::LimitSettings;
+use super::settings::{LimitBy, LimitSettings};
 use client::ClientKey;
 use limit::CountedRequest;
 pub(crate) use limit::{Quota, RateLimit};
@@ -59,11 +61,39 @@ impl RateLimits {
         self.limits.iter().filter_map(|limit| limit.shared())
     }
 
+    /// The limits for a request. The first `scopes` that its token has select its limits, in place of
+    /// those without `scopes`. A limit `by: route` protects the upstream, so nothing replaces it.
+    fn select<'a>(&'a self, request: &Request<Body>) -> impl Iterator<Item = &'a RateLimit> {
+        let extensions = request.extensions();
+        let has_scope = |scope: &String| {
+            extensions
+                .get()
+                .is_some_and(|user: &Identity| user.has_scope(scope))
+        };
+        let mut tiers = self
+            .limits
+            .iter()
+            .map(|limit| limit.settings().scopes.as_slice());
+        let tier = tiers
+            .find(|scopes| scopes.iter().any(has_scope))
+            .unwrap_or_default();
+
+        self.limits.iter().map(Arc::as_ref).filter(move |limit| {
+            let LimitSettings {
+                scopes, by, exempt, ..
+            } = limit.settings();
+            let is_exempt = exempt.iter().any(|network| {
+                known_client(extensions).is_some_and(|client| network.contains(client))
+            });
+            !is_exempt && (scopes == tier || (scopes.is_empty() && *by == LimitBy::Route))
+        })
+    }
+
     /// Counts a request. Returns the remaining quota of the strictest limit, if there are limits. A
     /// refused request counts towards none of them.
     pub(crate) fn check(&self, request: &Request<Body>) -> Result<Option<Quota>, LimitExceeded> {
         let mut check = LimitCheck::new(self.limits.len());
-        for limit in &self.limits {
+        for limit in self.select(request) {
             check.count(limit, limit.settings().client(request));
         }
         check.finish()
@@ -76,8 +106,9 @@ impl RateLimits {
         request: &Request<Body>,
     ) -> Option<BoxFuture<'_, Result<Option<Quota>, LimitExceeded>>> {
         let redis = self.redis.as_ref()?;
-        let limits = self.limits.iter().map(Arc::as_ref);
-        let limits = limits.map(|limit| (limit, limit.settings().client(request)));
+        let limits = self
+            .select(request)
+            .map(|limit| (limit, limit.settings().client(request)));
         Some(Box::pin(check_in_redis(redis, limits.collect())))
     }
 }
@@ -95,7 +126,7 @@ async fn check_in_redis(
         check.count(limit, client);
     }
 
-    if check.exceeded.is_some() {
+    if check.exceeded.is_some() || shared.is_empty() {
         return check.finish();
     }
 

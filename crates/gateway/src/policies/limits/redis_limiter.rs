@@ -1,4 +1,7 @@
 //! [`RedisLimiter`]: counts the requests for shared limits in Redis.
+//!
+//! A gateway remembers the results of Redis, and goes on from them while Redis does not answer. Redis then
+//! goes on from the gateway's count. So neither change gives a client a second quota.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +16,8 @@ use super::{LimitExceeded, Quota, RateLimit, client::ClientKey};
 /// All times are in microseconds. Each key belongs to a client and a limit, and its value is the
 /// time at which the whole burst is allowed again.
 ///
-/// - Arguments, for each key: the time between two requests, and the burst.
+/// - Arguments, for each key: the time between two requests, the burst, and the time that the gateway
+///   knows to be used.
 /// - Results, for each key: how long the client must wait for this limit, and the time until the
 ///   whole burst is allowed again.
 ///
@@ -28,10 +32,10 @@ local function save(i)
     redis.call('SET', KEYS[i], string.format('%.2f', now + used[i]), 'PX', ttl)
 end
 for i, key in ipairs(KEYS) do
-    local interval, burst = tonumber(ARGV[2 * i - 1]), tonumber(ARGV[2 * i])
+    local interval, burst = tonumber(ARGV[3 * i - 2]), tonumber(ARGV[3 * i - 1])
     -- A value that is not a number is replaced.
     local full_from = tonumber(redis.pcall('GET', key)) or now
-    used[i] = math.max(full_from - now, 0)
+    used[i] = math.max(full_from - now, tonumber(ARGV[3 * i]))
     -- The clock of the server was set back. With the old value, the client would be refused until
     -- the clock has reached its earlier time.
     if used[i] > burst * interval then
@@ -46,7 +50,7 @@ for i, key in ipairs(KEYS) do
 end
 if is_allowed then
     for i in ipairs(KEYS) do
-        used[i] = used[i] + tonumber(ARGV[2 * i - 1])
+        used[i] = used[i] + tonumber(ARGV[3 * i - 2])
         save(i)
         result[2 * i] = math.floor(used[i])
     end
@@ -57,6 +61,9 @@ return result
 /// Added to the number of remaining requests before it is rounded down, because the times are not
 /// exact.
 const ROUNDING: f64 = 0.01;
+
+/// Subtracted from the gateway's count. Otherwise the duration of each call would be counted as used.
+const LATENCY_MARGIN: Duration = Duration::from_millis(100);
 
 /// Counts the requests for shared limits in Redis. Clones share the connection.
 #[derive(Clone)]
@@ -96,10 +103,15 @@ impl RedisLimiter {
             Some(format!("{}{name}/{client:016x}", self.prefix))
         });
 
-        let arguments = limits.iter().flat_map(|(limit, _)| {
+        let arguments = limits.iter().flat_map(|(limit, client)| {
             let settings = limit.settings();
             let interval = micros(settings.rate.interval());
-            [interval.to_string(), settings.burst.to_string()]
+            let used = limit.limiter.used(client).saturating_sub(LATENCY_MARGIN);
+            [
+                interval.to_string(),
+                settings.burst.to_string(),
+                used.as_micros().to_string(),
+            ]
         });
         let (keys, arguments) = (keys.collect::<Vec<_>>(), arguments.collect::<Vec<_>>());
         let result = self.redis.run(&self.script, &keys, &arguments).await;
@@ -118,6 +130,10 @@ fn decision(
 ) -> Option<Result<Quota, LimitExceeded>> {
     let duration = |micros: i64| Duration::from_micros(micros.try_into().unwrap_or(0));
     let (times, _) = result.as_chunks::<2>();
+    for ((limit, client), [_wait, used]) in limits.iter().zip(times) {
+        limit.limiter.set_used(client, duration(*used));
+    }
+
     let results = limits.iter().map(|(limit, _)| *limit).zip(times);
     let results = results.map(|(limit, [wait, used])| (limit, duration(*wait), duration(*used)));
     let exceeded = results.clone().filter(|(_, wait, _)| !wait.is_zero());

@@ -2,12 +2,15 @@
 
 use std::{fmt, num::NonZeroU32, time::Duration};
 
+use catena_middleware::client_address::Network;
 use catena_util::de::{invalid, value};
 use http::HeaderName;
 use serde::{
     Deserialize, Deserializer,
     de::{self, MapAccess, Visitor, value::MapAccessDeserializer},
 };
+
+use crate::routing::networks;
 
 /// The shortest period of a rate.
 const PERIOD_MIN: Duration = Duration::from_millis(1);
@@ -35,6 +38,10 @@ pub(crate) struct LimitSettings {
     pub(crate) by: LimitBy,
     /// Whether it applies to all gateways together.
     pub(crate) is_shared: bool,
+    /// Unless it is empty, the limit is only for tokens with one of these scopes.
+    pub(crate) scopes: Vec<String>,
+    /// The clients that are not counted.
+    pub(crate) exempt: Vec<Network>,
 }
 
 /// Requests per period.
@@ -114,6 +121,10 @@ struct Fields {
     by: LimitBy,
     #[serde(default)]
     shared: bool,
+    #[serde(default, deserialize_with = "scopes")]
+    scopes: Vec<String>,
+    #[serde(default, deserialize_with = "networks")]
+    exempt: Vec<Network>,
 }
 
 impl LimitSettings {
@@ -125,6 +136,8 @@ impl LimitSettings {
             burst,
             by: fields.by,
             is_shared: fields.shared,
+            scopes: fields.scopes,
+            exempt: fields.exempt,
         })
     }
 
@@ -159,6 +172,8 @@ impl<'de> Visitor<'de> for LimitVisitor {
             burst: None,
             by: LimitBy::default(),
             shared: false,
+            scopes: Vec::new(),
+            exempt: Vec::new(),
         };
         let limit = Rate::parse(text).and_then(|rate| LimitSettings::new(fields(rate)));
         limit.ok_or_else(|| invalid(RATE))
@@ -184,12 +199,30 @@ impl fmt::Display for LimitSettings {
             LimitBy::User => write!(f, "{rate} by user"),
             LimitBy::Header(name) => write!(f, "{rate} by {name}"),
             LimitBy::Route => write!(f, "{rate} by route"),
+        }?;
+        match self.scopes.is_empty() {
+            true => Ok(()),
+            false => write!(f, " for {}", self.scopes.join(" or ")),
         }
     }
 }
 
 fn burst<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroU32>, D::Error> {
     value(from, "a number of requests above 0")
+}
+
+fn scopes<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    let expected = "a list of single words, such as [gold, partner]";
+    let mut scopes: Vec<String> = value(from, expected)?;
+    if scopes.is_empty()
+        || scopes
+            .iter()
+            .any(|scope| scope.is_empty() || scope.contains([' ', ',']))
+    {
+        return Err(invalid(expected));
+    }
+    scopes.sort();
+    Ok(scopes)
 }
 
 fn header_name<'de, D: Deserializer<'de>>(from: D) -> Result<HeaderName, D::Error> {

@@ -31,7 +31,7 @@ pub struct PolicySettings {
     /// Whether requests are refused while the CPU is overloaded.
     pub(super) load_shedding: bool,
     /// How the requests of a path are served. The most specific path applies.
-    pub(super) paths: Vec<PathPolicy>,
+    pub(crate) paths: Vec<PathPolicy>,
     /// With keys below `paths`.
     warnings: Vec<(String, String)>,
 }
@@ -67,9 +67,24 @@ impl<'de> Deserialize<'de> for PolicySettings {
 }
 
 fn paths<'de, D: Deserializer<'de>>(from: D) -> Result<CheckedRules<PathPolicy>, D::Error> {
-    let policies = Vec::<PathPolicy>::deserialize(from)?;
+    let mut policies = Vec::<PathPolicy>::deserialize(from)?;
+    for index in 0..policies.len() {
+        let own = &policies[index];
+        let is_repeated = policies[..index].iter().any(|other| {
+            other.shape == own.shape
+                && other.hosts.repeats(&own.hosts)
+                && (other.methods == own.methods
+                    || other.methods.iter().any(|it| own.methods.contains(it)))
+        });
+        if is_repeated {
+            let message = "an earlier policy has the same path for one of these hosts";
+            policies[index].check.warn("path", message);
+        }
+    }
+
     let checked = CheckedRules::new(policies, |policy| {
-        (policy.shape.clone(), &mut policy.methods, &policy.check)
+        let key = (policy.shape.clone(), policy.hosts.clone());
+        (key, &mut policy.methods, &policy.check)
     });
     checked.map_err(|(_, second)| {
         invalid(&format!(

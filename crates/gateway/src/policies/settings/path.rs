@@ -4,7 +4,7 @@ use std::{num::NonZeroUsize, thread};
 
 use catena_middleware::{
     admit::target::normalize,
-    path::{Methods, PathPattern, RuleCheck},
+    path::{HostPatterns, Methods, PathPattern, RuleCheck},
 };
 use catena_util::de::{invalid, value};
 use http::Method;
@@ -30,6 +30,7 @@ const WORKERS_PER_CPU: usize = 2;
 pub(crate) struct PathPolicy {
     /// A pattern such as `/users/{id}` or `/files/{*rest}`.
     pub(crate) path: String,
+    pub(crate) hosts: HostPatterns,
     /// The methods to which the policy applies. If empty, it applies to all methods.
     pub(crate) methods: Vec<Method>,
     pub(crate) limits: Vec<LimitSettings>,
@@ -57,6 +58,8 @@ pub(crate) struct PoolSettings {
 #[serde(deny_unknown_fields)]
 struct Fields {
     path: String,
+    #[serde(default, alias = "host")]
+    hosts: HostPatterns,
     #[serde(default, deserialize_with = "method_names")]
     methods: Vec<String>,
     #[serde(default)]
@@ -139,6 +142,7 @@ impl<'de> Deserialize<'de> for PathPolicy {
 
         Ok(Self {
             path: fields.path,
+            hosts: fields.hosts,
             methods,
             limits: fields.limits,
             pool,
@@ -154,9 +158,10 @@ impl PathPolicy {
     /// The name in errors and metrics, such as `POST /users`.
     pub(crate) fn name(&self) -> String {
         let methods: Vec<&str> = self.methods.iter().map(Method::as_str).collect();
+        let path = self.hosts.qualify(&self.path);
         match methods.is_empty() {
-            true => self.path.clone(),
-            false => format!("{} {}", methods.join(","), self.path),
+            true => path,
+            false => format!("{} {path}", methods.join(",")),
         }
     }
 }

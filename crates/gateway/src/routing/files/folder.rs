@@ -5,14 +5,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use axum::{extract::Request, response::Response};
+use axum::{
+    Extension,
+    extract::Request,
+    response::{Html, IntoResponse, Response},
+};
+use catena_app::ForwardedResponse;
 use catena_middleware::{Error, Reason, Result, reasons};
-use http::Method;
+use http::{Method, StatusCode};
 use rustix::io::Errno;
 
 use super::{
+    accepts_html,
     confinement::{self, is_allowed},
-    relative_path,
+    read_page, relative_path,
     response::OpenFile,
 };
 use crate::routing::{
@@ -21,7 +27,8 @@ use crate::routing::{
     reply::{other_methods, permanent_redirect, with_query},
 };
 
-const INDEX: &str = "index.html";
+pub(super) const INDEX: &str = "index.html";
+const NOT_FOUND_PAGE: &str = "404.html";
 
 static FOLDER_NOT_ALLOWED: Reason = Reason::new(
     500,
@@ -30,12 +37,23 @@ static FOLDER_NOT_ALLOWED: Reason = Reason::new(
     "the folder of this route is not within --gateway-folders",
 );
 
-/// The settings `folder` and `fallback`.
+/// The settings `folder`, `fallback` and `html-pages`.
 #[derive(Clone, Debug)]
 pub(in crate::routing) struct Folder {
     pub(in crate::routing) path: PathBuf,
     /// The file for paths that have none, relative to the folder.
     pub(in crate::routing) fallback: Option<PathBuf>,
+    /// Whether `/about` can be `about.html`, and browsers get `404.html` for a missing file.
+    pub(in crate::routing) has_html_pages: bool,
+}
+
+/// The file for a request.
+struct Found {
+    /// Relative to the folder.
+    name: PathBuf,
+    file: OpenFile,
+    /// Whether the request names the folder of this file.
+    is_index: bool,
 }
 
 impl Folder {
@@ -53,45 +71,31 @@ impl Folder {
             return Err(Error::of(&FOLDER_NOT_ALLOWED));
         }
 
-        let rewritten = route
-            .rewrite
-            .as_ref()
-            .map(|rewrite| rewrite.apply(&route.path.parameters(uri.path())));
-        let path = rewritten.as_deref().unwrap_or(uri.path());
-
-        let mut found = Err(ErrorKind::NotFound.into());
-        if let Some(name) = relative_path(path) {
-            match self.open(allowed, &name) {
-                Err(error) if error.kind() == ErrorKind::IsADirectory => {
-                    found = self.open(allowed, &name.join(INDEX));
-                    // The relative links of the page need the slash.
-                    if found.is_ok() && !uri.path().ends_with('/') {
-                        return permanent_redirect(
-                            method,
-                            with_query(format!("{}/", uri.path()), uri.query()),
-                        );
-                    }
-                }
-                Ok(_file) if path.ends_with('/') => {}
-                opened => found = opened,
-            }
+        let found = self.find(route, allowed, uri.path());
+        // The relative links of the page need the slash.
+        if found.as_ref().is_ok_and(|found| found.is_index) && !uri.path().ends_with('/') {
+            let location = with_query(format!("{}/", uri.path()), uri.query());
+            return permanent_redirect(method, location);
         }
 
-        if let Some(fallback) = &self.fallback
-            && found.as_ref().is_err_and(is_missing)
-            && !confinement::has_hidden_name(path)
+        if found.as_ref().is_err_and(is_missing)
+            && self.has_html_pages
+            && accepts_html(request.headers())
+            && let Ok(page) = read_page(allowed, &self.path.join(NOT_FOUND_PAGE))
         {
-            // Without its fallback, the whole application is down. A server error raises an alert.
-            found = self.open(allowed, fallback).map_err(|error| {
-                io::Error::other(format!("the fallback {}: {error}", fallback.display()))
-            });
+            return Ok((
+                StatusCode::NOT_FOUND,
+                Extension(ForwardedResponse),
+                Html(page),
+            )
+                .into_response());
         }
 
         let compression = route
             .forwarding
             .compress_responses
             .then_some(&shared.compression);
-        let response = found.and_then(|file| file.respond(request, compression));
+        let response = found.and_then(|found| found.file.respond(request, compression));
         response.map_err(|error| {
             let reason = match error.kind() {
                 _ if is_missing(&error) => &reasons::NOT_FOUND,
@@ -102,18 +106,79 @@ impl Folder {
         })
     }
 
-    /// Logs why the folder or its fallback cannot be served now.
-    pub(in crate::routing) fn report_mistakes(&self, allowed: &[PathBuf]) {
-        let name = self.fallback.clone().unwrap_or_default();
+    /// The path of the file that a request would get.
+    pub(in crate::routing) fn locate(
+        &self,
+        route: &RouteSettings,
+        allowed: &[PathBuf],
+        request: &Request,
+    ) -> Option<PathBuf> {
         if !is_allowed(&self.path, allowed) {
-            tracing::error!(folder = %self.path.display(), "the folder of a route is not within --gateway-folders");
-        } else if let Err(error) = confinement::open(allowed, &self.path, &name) {
-            tracing::error!(path = %self.path.join(name).display(), %error, "cannot open the folder or the fallback of a route");
+            return None;
+        }
+        let found = self.find(route, allowed, request.uri().path()).ok()?;
+        Some(self.path.join(found.name))
+    }
+
+    /// Why the folder or its fallback cannot be served now.
+    pub(in crate::routing) fn problem(&self, allowed: &[PathBuf]) -> Option<String> {
+        if !is_allowed(&self.path, allowed) {
+            return Some(format!(
+                "{} is not within --gateway-folders",
+                self.path.display()
+            ));
+        }
+        let name = self.fallback.clone().unwrap_or_default();
+        let error = confinement::open(allowed, &self.path, &name).err()?;
+        Some(format!(
+            "cannot open {}: {error}",
+            self.path.join(name).display()
+        ))
+    }
+
+    fn find(&self, route: &RouteSettings, allowed: &[PathBuf], path: &str) -> io::Result<Found> {
+        let rewrite = route.rewrite.as_ref();
+        let rewritten = rewrite.map(|rewrite| rewrite.apply(&route.path.parameters(path)));
+        let path = rewritten.as_deref().unwrap_or(path);
+
+        match (self.find_named(allowed, path), &self.fallback) {
+            (Err(error), Some(fallback))
+                if is_missing(&error) && !confinement::has_hidden_name(path) =>
+            {
+                // Without its fallback, the whole application is down. A server error raises an alert.
+                self.open(allowed, fallback).map_err(|error| {
+                    io::Error::other(format!("the fallback {}: {error}", fallback.display()))
+                })
+            }
+            (found, _) => found,
         }
     }
 
+    /// Tries `about`, `about/index.html` and `about.html`.
+    fn find_named(&self, allowed: &[PathBuf], path: &str) -> io::Result<Found> {
+        let name = relative_path(path).ok_or(ErrorKind::NotFound)?;
+        let found = match self.open(allowed, &name) {
+            Err(error) if error.kind() == ErrorKind::IsADirectory => {
+                let index = self.open(allowed, &name.join(INDEX));
+                index.map(|found| Found {
+                    is_index: true,
+                    ..found
+                })
+            }
+            Ok(_file) if path.ends_with('/') => Err(ErrorKind::NotFound.into()),
+            opened => opened,
+        };
+
+        if found.as_ref().is_err_and(is_missing) && self.has_html_pages && !path.ends_with('/') {
+            let mut page = name.into_os_string();
+            page.push(".html");
+            return self.open(allowed, page.as_ref());
+        }
+        found
+    }
+
     /// Opens a regular file.
-    fn open(&self, allowed: &[PathBuf], name: &Path) -> io::Result<OpenFile> {
+    fn open(&self, allowed: &[PathBuf], name: &Path) -> io::Result<Found> {
         let file = confinement::open(allowed, &self.path, name)?;
         let metadata = file.metadata()?;
         if metadata.is_dir() {
@@ -122,11 +187,15 @@ impl Folder {
         if !metadata.is_file() {
             return Err(ErrorKind::NotFound.into());
         }
-        let media_type = media_type(name);
-        Ok(OpenFile {
-            file,
-            metadata,
-            media_type,
+
+        Ok(Found {
+            name: name.to_owned(),
+            file: OpenFile {
+                file,
+                metadata,
+                media_type: media_type(name),
+            },
+            is_index: false,
         })
     }
 }

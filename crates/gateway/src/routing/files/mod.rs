@@ -6,10 +6,16 @@
 //!
 //! As in nginx, files are opened, and small files are read, on the thread of the connection.
 
+mod aliases;
 mod body;
 mod confinement;
+mod contents;
 mod folder;
+mod page;
 mod response;
 
+pub(super) use aliases::aliases;
 pub(super) use confinement::relative_path;
 pub(super) use folder::Folder;
+pub(super) use page::accepts_html;
+pub(crate) use page::read_page;

@@ -17,7 +17,7 @@ use headers::{
 };
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 
-use super::body::body;
+use super::{body::body, contents::Contents};
 
 /// Reproducible builds give all their files one time: Nix in 1970, buildpacks in 1980, npm in 1985.
 const FIXED_TIME_MAX: i64 = 499_162_500;
@@ -42,7 +42,8 @@ impl OpenFile {
         let has_body = request.method() != Method::HEAD;
         let compresses =
             can_compress && has_body && !asked.contains_key(header::RANGE) && accepts_gzip(asked);
-        let validators = Validators::of(&self.metadata, compresses);
+        let contents = Contents::of(&self.file, &self.metadata)?;
+        let validators = Validators::of(&self.metadata, contents, compresses);
 
         let mut headers = HeaderMap::with_capacity(8);
         headers.typed_insert(validators.tag.clone());
@@ -72,10 +73,13 @@ impl OpenFile {
             }
         };
 
-        headers.insert(
-            header::CONTENT_TYPE,
-            HeaderValue::from_static(self.media_type),
-        );
+        let media_type = match contents.needs_charset && self.media_type.starts_with("text/") {
+            true => format!("{}; charset=utf-8", self.media_type)
+                .try_into()
+                .map_err(io::Error::other)?,
+            false => HeaderValue::from_static(self.media_type),
+        };
+        headers.insert(header::CONTENT_TYPE, media_type);
         if compresses {
             headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         } else {
@@ -100,7 +104,7 @@ fn response(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
     response
 }
 
-/// They are the same on all gateways, if the copies of a file keep their modification time.
+/// The tag changes with each release, and is the same on all gateways where that is possible.
 struct Validators {
     tag: ETag,
     /// In whole seconds.
@@ -108,13 +112,20 @@ struct Validators {
 }
 
 impl Validators {
-    fn of(metadata: &Metadata, is_compressed: bool) -> Self {
+    fn of(metadata: &Metadata, contents: Contents, is_compressed: bool) -> Self {
         let (seconds, nanos) = match metadata.mtime() {
             ..=FIXED_TIME_MAX => (metadata.ctime(), metadata.ctime_nsec()),
             seconds => (seconds, metadata.mtime_nsec()),
         };
+        let version = match contents.checksum {
+            Some(checksum) => format!("{checksum:x}"),
+            // A whole second can be the fixed time of a build.
+            None if nanos == 0 => format!("{:x}.{:x}", metadata.ctime(), metadata.ctime_nsec()),
+            None => format!("{seconds:x}.{nanos:x}"),
+        };
+
         let weak = if is_compressed { "W/" } else { "" };
-        let tag = format!("{weak}\"{seconds:x}.{nanos:x}-{:x}\"", metadata.len());
+        let tag = format!("{weak}\"{version}-{:x}\"", metadata.len());
         Self {
             tag: tag.parse().expect("it has only digits and punctuation"),
             modified: SystemTime::UNIX_EPOCH

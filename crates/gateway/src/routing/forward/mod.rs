@@ -14,6 +14,7 @@ mod body;
 mod departure;
 mod destinations;
 mod frames;
+mod gatekeeper;
 mod headers;
 mod mirror;
 mod path;

@@ -1,6 +1,6 @@
 //! [`Route`]: responds to the requests of a route.
 
-use std::{mem, pin::pin, sync::Arc};
+use std::{mem, ops::ControlFlow, pin::pin, sync::Arc};
 
 use axum::body::Body;
 use catena_app::{ForwardedResponse, ResponseDeadline};
@@ -14,7 +14,8 @@ use catena_middleware::{
 };
 use catena_registry::ServiceName;
 use catena_transcode::GrpcMethod;
-use http::{Request, Response, StatusCode, Version, header};
+use futures_util::future::Either;
+use http::{HeaderValue, Request, Response, StatusCode, Version, header};
 use http_body::Body as _;
 use tokio::time::Instant;
 
@@ -22,6 +23,7 @@ use super::{
     UpstreamClient, body,
     departure::Departure,
     destinations::Destinations,
+    gatekeeper::Gatekeeper,
     headers,
     mirror::Mirror,
     path,
@@ -29,16 +31,18 @@ use super::{
 };
 use crate::routing::{
     options::Shared,
-    settings::{Address, RouteSettings, Servers, Target},
+    settings::{Address, HeaderChanges, RouteSettings, Servers, Target},
 };
 
 /// A route, with the clients of its services.
 pub(in crate::routing) struct Route {
     pub(in crate::routing) settings: Arc<RouteSettings>,
-    /// The path, as it is shown in logs and metrics.
+    /// The name in logs and metrics.
     label: Arc<str>,
     destinations: Destinations,
     mirror: Option<Mirror>,
+    gatekeeper: Option<Gatekeeper>,
+    reserved_headers: Option<HeaderChanges<HeaderValue>>,
     shared: Arc<Shared>,
 }
 
@@ -46,6 +50,7 @@ impl Route {
     /// `upstream` returns the client for an address. Routes share the clients.
     pub(in crate::routing) fn new(
         settings: Arc<RouteSettings>,
+        label: Arc<str>,
         mut upstream: impl FnMut(Address) -> Arc<UpstreamClient>,
         shared: Arc<Shared>,
     ) -> Self {
@@ -62,7 +67,12 @@ impl Route {
         let mirror = settings.mirror.clone();
         let mirror = mirror.map(|name| upstream(Address::Service(name, settings.protocol)));
         Self {
-            label: settings.path.as_str().into(),
+            label,
+            reserved_headers: settings.reserved_headers(),
+            gatekeeper: settings.auth_request().map(|settings| Gatekeeper {
+                client: upstream(settings.address.clone()),
+                settings: settings.clone(),
+            }),
             destinations,
             mirror: mirror.map(|upstream| Mirror::new(upstream, shared.closing.clone())),
             settings,
@@ -77,7 +87,15 @@ impl Route {
         client: &Arc<UpstreamClient>,
     ) -> Self {
         let settings = Arc::new(self.settings.to_gateways(gateways.clone()));
-        Self::new(settings, |_| client.clone(), self.shared.clone())
+        Self {
+            gatekeeper: self.gatekeeper.clone(),
+            ..Self::new(
+                settings,
+                self.label(),
+                |_| client.clone(),
+                self.shared.clone(),
+            )
+        }
     }
 
     pub(in crate::routing) fn is_single_writer(&self) -> bool {
@@ -117,16 +135,56 @@ impl Route {
     /// limit of the route.
     ///
     /// Large futures are boxed, so that the future of a plain request stays small.
-    pub(in crate::routing) async fn respond(
+    pub(in crate::routing) fn respond<'a>(
+        &'a self,
+        request: &'a mut Request<Body>,
+        protocol: Protocol,
+    ) -> impl Future<Output = Result<Response<Body>>> {
+        match &self.gatekeeper {
+            None => Either::Left(self.serve(request, protocol, self.reserved_headers.as_ref())),
+            Some(gatekeeper) => {
+                Either::Right(Box::pin(self.ask_and_serve(gatekeeper, request, protocol)))
+            }
+        }
+    }
+
+    async fn ask_and_serve(
+        &self,
+        gatekeeper: &Gatekeeper,
+        request: &mut Request<Body>,
+        protocol: Protocol,
+    ) -> Result<Response<Body>> {
+        let question = gatekeeper.question(request)?;
+        let pass = match gatekeeper.ask(question, protocol).await? {
+            ControlFlow::Continue(pass) => pass,
+            ControlFlow::Break(refusal) => return Ok(refusal),
+        };
+
+        let mut response = self
+            .serve(request, protocol, Some(&pass.for_upstream))
+            .await?;
+        // The upstream has the last word, as in a logout.
+        let headers = response.headers_mut();
+        let own = Vec::from_iter(headers.get_all(header::SET_COOKIE).iter().cloned());
+        headers.remove(header::SET_COOKIE);
+        for cookie in pass.cookies.into_iter().chain(own) {
+            headers.append(header::SET_COOKIE, cookie);
+        }
+        Ok(response)
+    }
+
+    /// `verified` replaces the client's values of the headers that `auth-request` sets.
+    async fn serve(
         &self,
         request: &mut Request<Body>,
         protocol: Protocol,
+        verified: Option<&HeaderChanges<HeaderValue>>,
     ) -> Result<Response<Body>> {
         let (settings, options) = (&*self.settings, &self.shared.options);
         let changes = settings.request_headers.as_ref();
         let changes = changes.map(|changes| changes.fill(&settings.path, request));
         let change_headers = |request: &mut Request<Body>| {
-            if let Some(changes) = &changes {
+            for changes in verified.into_iter().chain(&changes) {
                 changes.apply_to_request(request.headers_mut());
             }
         };

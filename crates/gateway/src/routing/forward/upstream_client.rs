@@ -19,10 +19,7 @@ use http_body_util::BodyExt;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use crate::routing::settings::{Address, BaseUrl, Servers};
-
-/// The service name of all servers outside the registry, in errors and in `upstreams`.
-const EXTERNAL: &str = "external-server";
+use crate::routing::settings::{Address, BaseUrl, EXTERNAL, Servers};
 
 /// Time limit for a connection to a server outside the registry, which can be far away.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -114,7 +111,10 @@ impl UpstreamClient {
                 let changes = stream::iter([changes]);
                 let client =
                     HttpClient::new(service.clone(), changes, None, external_options(servers));
-                Ok(self.app.external_client(&service, client))
+                Ok(match servers.name {
+                    Some(_) => self.app.named_client(&service, client),
+                    None => self.app.external_client(&service, client),
+                })
             }
         };
 
@@ -137,12 +137,12 @@ impl UpstreamClient {
             }
             Address::Url(servers) => {
                 let (service, changes) = external_service(servers)?;
-                Channel::new(
-                    service,
-                    stream::iter([changes]),
-                    None,
-                    external_options(servers),
-                )
+                let changes = stream::iter([changes]);
+                let channel = Channel::new(service, changes, None, external_options(servers));
+                match &servers.name {
+                    Some(name) => self.app.named_channel(name, channel),
+                    None => channel,
+                }
             }
         };
 
@@ -163,9 +163,14 @@ fn stream_error(status: Status) -> Error {
 
 /// Servers outside the registry, as the instances of one service.
 fn external_service(servers: &Servers) -> Result<(ServiceName, Change)> {
-    let service = ServiceName::new(EXTERNAL).map_err(Error::internal)?;
+    let service = match &servers.name {
+        Some(name) => name.clone(),
+        None => ServiceName::new(EXTERNAL).map_err(Error::internal)?,
+    };
     let instances = servers.urls.iter().enumerate().map(|(index, url)| {
         let id = match index {
+            // A client keeps its server when the list changes.
+            _ if servers.name.is_some() => url.to_string(),
             0 => EXTERNAL.to_owned(),
             _ => format!("{EXTERNAL}-{}", index + 1),
         };

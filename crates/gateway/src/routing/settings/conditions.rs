@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use http::{HeaderMap, HeaderName, Method, Request, header, uri::Authority};
+use catena_middleware::path::HostPatterns;
+use http::{HeaderMap, HeaderName, Method, header, uri::Authority};
 
 use super::parsed::FromText;
 
 /// The conditions of a route, in addition to its path. All requests meet empty conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(in crate::routing) struct Conditions {
-    /// Empty for all hosts. Each is in lower case, or `.example.com` for all hosts below `example.com`.
-    pub(in crate::routing) hosts: Vec<String>,
+    pub(in crate::routing) hosts: HostPatterns,
     pub(in crate::routing) methods: Vec<Method>,
     /// Names and values, sorted by name.
     pub(in crate::routing) headers: Vec<(HeaderName, String)>,
@@ -31,39 +31,13 @@ impl Conditions {
 
     /// Whether both have a host and a method in common.
     pub(super) fn overlap(&self, other: &Self) -> bool {
-        let includes =
-            |key: &str, host: &str| key == host || (key.starts_with('.') && host.ends_with(key));
-        let is_shared = |own: &str| {
-            other
-                .host_keys()
-                .any(|key| includes(key, own) || includes(own, key))
-        };
-        let shares_host =
-            self.hosts.is_empty() || other.hosts.is_empty() || self.host_keys().any(is_shared);
-        shares_host
+        !self.hosts.shared_with(&other.hosts).is_empty()
             && (self.methods.is_empty() || self.methods.iter().any(|method| other.accepts(method)))
-    }
-
-    /// The hosts without a final dot, which makes no difference.
-    pub(in crate::routing) fn host_keys(&self) -> impl Iterator<Item = &str> {
-        self.hosts.iter().map(|host| host.trim_end_matches('.'))
-    }
-
-    /// The hosts as they are shown, such as `*.example.com`.
-    pub(in crate::routing) fn host_names(&self) -> impl Iterator<Item = String> {
-        self.host_keys().map(|host| match host.starts_with('.') {
-            true => format!("*{host}"),
-            false => host.to_owned(),
-        })
     }
 
     /// Orders the routes of one path as the table does. `None` if the route is for other hosts or headers.
     pub(in crate::routing) fn rank(&self, host: &str, headers: &HeaderMap) -> Option<usize> {
-        let matches = |key: &&str| *key == host || (key.starts_with('.') && host.ends_with(key));
-        let length = match self.hosts.is_empty() {
-            true => 0,
-            false => self.host_keys().filter(matches).map(str::len).max()?,
-        };
+        let length = self.hosts.rank(host)?;
         self.accepts_headers(headers)
             .then_some((length << 16) + self.count())
     }
@@ -95,20 +69,6 @@ fn cookies(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
     pairs.filter_map(|pair| pair.trim().split_once('='))
 }
 
-/// The host of a request with its port.
-pub(crate) fn authority<B>(request: &Request<B>) -> Option<Authority> {
-    match request.uri().authority() {
-        Some(authority) => Some(authority.clone()),
-        None => Authority::try_from(request.headers().get(header::HOST)?.as_bytes()).ok(),
-    }
-}
-
-/// The host of a request, in lower case, and without the port and a final dot.
-pub(crate) fn host<B>(request: &Request<B>) -> Option<String> {
-    let authority = authority(request)?;
-    Some(authority.host().trim_end_matches('.').to_ascii_lowercase())
-}
-
 /// A host in the settings: `shop.example.com`, or `*.example.com`.
 pub(super) struct Host(pub(super) String);
 
@@ -125,8 +85,8 @@ impl FromText for Host {
         let name = host.strip_prefix("*.").unwrap_or(&host);
         let authority = Authority::try_from(name).ok()?;
         let is_host = authority.host() == name && !name.contains('*');
-        let key = host.strip_prefix('*').unwrap_or(&host);
-        is_host.then(|| Self(key.to_owned()))
+        let wildcard = if host.starts_with('.') { "*" } else { "" };
+        is_host.then(|| Self(format!("{wildcard}{host}")))
     }
 }
 
@@ -162,10 +122,10 @@ mod tests {
     fn hosts_have_no_port() {
         for (text, host) in [
             ("Shop.example.com", Some("shop.example.com")),
-            ("*.example.com", Some(".example.com")),
+            ("*.example.com", Some("*.example.com")),
             ("shop.example.com:80", None),
             ("http://shop.example.com", None),
-            ("*.Bücher.example", Some(".xn--bcher-kva.example")),
+            ("*.Bücher.example", Some("*.xn--bcher-kva.example")),
             ("*", None),
             ("*.*.com", None),
             ("", None),

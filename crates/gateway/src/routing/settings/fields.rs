@@ -14,6 +14,7 @@ use serde::{Deserialize, Deserializer, de::Error};
 
 use super::{
     Forwarding, RouteSettings, Template,
+    auth_request::AuthRequestSetting,
     calls::{UnknownFields, claimed_fields},
     conditions::{Conditions, Host},
     header_changes::{HeaderFields, is_unlikely_condition},
@@ -53,6 +54,7 @@ struct Fields {
     services: Option<Vec<WeightedService>>,
     url: Option<Urls>,
     trust: Option<Trust>,
+    name: Option<Parsed<ServiceName>>,
     grpc: Option<Parsed<GrpcTarget>>,
     protocol: Option<Parsed<Scheme>>,
     #[serde(default, deserialize_with = "claimed_fields")]
@@ -72,10 +74,13 @@ struct Fields {
     allow: ParsedList<Network>,
     #[serde(default)]
     deny: ParsedList<Network>,
+    #[serde(default)]
+    auth_request: AuthRequestSetting,
     request_headers: Option<HeaderFields>,
     response_headers: Option<HeaderFields>,
     folder: Option<String>,
     fallback: Option<String>,
+    html_pages: Option<bool>,
     redirect: Option<String>,
     status: Option<u16>,
     body: Option<String>,
@@ -167,6 +172,18 @@ impl Fields {
         let Some(target) = self.target_kind() else {
             return Ok(());
         };
+        if let AuthRequestSetting::On(request) = &self.auth_request
+            && target == TargetKind::Grpc
+            && !request
+                .headers
+                .iter()
+                .all(|name| name.as_str().starts_with("grpc-metadata-"))
+        {
+            return Err(invalid(
+                "`auth-request.headers` named grpc-metadata-… together with `grpc`",
+            ));
+        }
+
         match self.unused_option(target) {
             Some(key) => Err(invalid(&format!(
                 "no `{key}` together with `{}`",
@@ -211,6 +228,7 @@ impl Fields {
             body_bytes_max: _,
             allow: _,
             deny: _,
+            auth_request: _,
             response_headers: _,
             // `take_target` and `refuse_unused` have rules of their own for these.
             service: _,
@@ -231,7 +249,9 @@ impl Fields {
             mirror,
             rewrite,
             folder,
+            name,
             fallback,
+            html_pages,
             redirect,
             status,
             body,
@@ -255,6 +275,8 @@ impl Fields {
             RouteOption::new("rewrite", rewrite, &[Service, Url, Folder]),
             RouteOption::new("folder", folder, &[Folder]),
             RouteOption::new("fallback", fallback, &[Folder]),
+            RouteOption::new("html-pages", html_pages, &[Folder]),
+            RouteOption::new("name", name, &[Url]),
             RouteOption::new("redirect", redirect, &[Redirect]),
             RouteOption::new("status", status, &[Redirect, Status]),
             RouteOption::new("body", body, &[Status]),
@@ -278,7 +300,10 @@ impl Fields {
                     false => Err(invalid("`services` with at least one weight above 0")),
                 }
             }
-            (None, None, Some(urls), None) => Ok(Target::Url(urls.into_servers(self.trust.take()))),
+            (None, None, Some(urls), None) => {
+                let name = self.name.take().map(|Parsed(name)| name);
+                Ok(Target::Url(urls.into_servers(self.trust.take(), name)))
+            }
             (Some(service), None, None, Some(GrpcTarget::Method(method))) => {
                 let service = service.as_str().to_owned();
                 Ok(Target::Grpc(GrpcMethod { service, method }))
@@ -315,6 +340,7 @@ impl Fields {
         Ok(Folder {
             path: path.into(),
             fallback: fallback.transpose()?,
+            has_html_pages: self.html_pages.unwrap_or(self.fallback.is_none()),
         })
     }
 
@@ -480,6 +506,7 @@ impl<'de> Deserialize<'de> for RouteSettings {
         Ok(Self {
             check,
             path: path.clone(),
+            auth_request: fields.auth_request,
             networks: Networks {
                 allow: fields.allow.0,
                 deny: fields.deny.0,

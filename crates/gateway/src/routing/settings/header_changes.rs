@@ -89,7 +89,7 @@ impl HeaderFields {
             let name = HeaderName::from_text(name).ok_or_else(|| invalid(HeaderName::EXPECTED))?;
             // A folded text of YAML ends with a line break.
             let text = text.trim();
-            let value = HeaderValue::try_from(text)
+            let value = HeaderValue::from_bytes(text.as_bytes())
                 .map_err(|_| invalid(&format!("a value of one line for the header {name}")))?;
             added.push((name, convert(text, value)?));
         }
@@ -111,7 +111,8 @@ impl HeaderChanges<Template> {
         request: &Request<B>,
     ) -> HeaderChanges<HeaderValue> {
         let fill = |(name, template): &(HeaderName, Template)| {
-            Some((name.clone(), template.fill(path, request).try_into().ok()?))
+            let value = HeaderValue::from_bytes(template.fill(path, request).as_bytes());
+            Some((name.clone(), value.ok()?))
         };
         HeaderChanges {
             removed: self.removed.clone(),
@@ -121,6 +122,17 @@ impl HeaderChanges<Template> {
 }
 
 impl HeaderChanges<HeaderValue> {
+    /// Replaces these headers with those in `source`, and removes the ones that it lacks.
+    pub(in crate::routing) fn copying(names: &[HeaderName], source: &HeaderMap) -> Self {
+        let copied = source.iter().filter(|(name, _)| names.contains(name));
+        Self {
+            removed: names.to_vec(),
+            added: copied
+                .map(|(name, value)| (name.clone(), value.clone()))
+                .collect(),
+        }
+    }
+
     pub(in crate::routing) fn apply_to_request(&self, headers: &mut HeaderMap) {
         // Some frameworks read `x_role` as `x-role`, so a client could still set a replaced header.
         let is_alias = |name: &&HeaderName| {

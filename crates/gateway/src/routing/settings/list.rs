@@ -1,19 +1,22 @@
 //! [`RoutingSettings`]: the list of routes. Contradictory routes are refused.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     fmt,
+    path::PathBuf,
     sync::Arc,
 };
 
+use catena_app::auth::is_broad;
 use catena_middleware::path::CheckedRules;
 use catena_util::de::invalid;
+use http::HeaderName;
 use serde::{
     Deserialize, Deserializer,
     de::{SeqAccess, Visitor, value::SeqAccessDeserializer},
 };
 
-use super::{Conditions, RouteSettings};
+use super::{Conditions, RouteSettings, Target, auth_request::AuthRequestSetting};
 
 /// The routes of the gateway.
 #[derive(Clone, Debug, Default)]
@@ -34,8 +37,77 @@ impl RoutingSettings {
         let hosts = self
             .routes
             .iter()
-            .flat_map(|route| route.conditions.host_names());
-        BTreeSet::from_iter(hosts).into_iter().collect()
+            .flat_map(|route| route.conditions.hosts.iter());
+        BTreeSet::from_iter(hosts)
+            .into_iter()
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// Whether an `auth-request` sets this header.
+    pub(crate) fn takes_from_answers(&self, name: &HeaderName) -> bool {
+        let mut requests = self.routes.iter().filter_map(|route| route.auth_request());
+        requests.any(|request| request.headers.contains(name))
+    }
+
+    /// The name of each route in logs and metrics: its path, and its hosts if other hosts have that path too.
+    pub(in crate::routing) fn labels(&self) -> impl Iterator<Item = String> {
+        let mut hosts_by_path = HashMap::<_, HashSet<_>>::new();
+        for route in &self.routes {
+            hosts_by_path
+                .entry(route.path.as_str())
+                .or_default()
+                .insert(&route.conditions.hosts);
+        }
+
+        self.routes
+            .iter()
+            .map(move |route| match route.path.as_str() {
+                path if hosts_by_path[path].len() > 1 => route.conditions.hosts.qualify(path),
+                path => path.to_owned(),
+            })
+    }
+
+    /// The positions of the routes that overlap a restriction in part, each with an explanation.
+    pub(crate) fn overlaps(&self) -> Vec<(usize, String)> {
+        let routes = || self.routes.iter().enumerate();
+        let scopes = Vec::from_iter(self.routes.iter().map(|route| route.scope()));
+
+        let mut found = Vec::new();
+        for (position, strict) in routes().filter(|(_, route)| route.is_restriction()) {
+            for (index, route) in routes().filter(|(_, route)| strict.is_stricter_than(route)) {
+                if let Some(example) = strict.scope().overlap(route.scope(), &scopes) {
+                    let message = format!(
+                        "the restriction of routes.{position} also applies to requests such as \
+                         {example}: to decide otherwise, add a route for exactly the path and host \
+                         that both share"
+                    );
+                    found.push((index, message));
+                }
+            }
+        }
+        found
+    }
+
+    /// The position of a restriction that matches one of the gateway's own paths, but is too broad to
+    /// apply to it.
+    pub(crate) fn fails_to_restrict(&self, path: &str) -> Option<usize> {
+        let is_taken = self.routes.iter().any(|route| {
+            route.path.matches(path)
+                && !is_broad(&route.path)
+                && route.conditions == Conditions::default()
+        });
+        let mut routes = self.routes.iter();
+        routes.position(|route| !is_taken && route.is_restriction() && route.path.matches(path))
+    }
+
+    /// The positions of the routes whose folders cannot be served now, each with the cause.
+    pub(crate) fn folder_problems(
+        &self,
+        allowed: &[PathBuf],
+    ) -> impl Iterator<Item = (usize, String)> {
+        let routes = self.routes.iter().enumerate();
+        routes.filter_map(|(index, route)| Some((index, route.folder()?.problem(allowed)?)))
     }
 }
 
@@ -48,7 +120,7 @@ fn warn_about_shared_hosts(routes: &mut [RouteSettings]) {
         methods.extend(methods.is_empty().then_some(None));
 
         let mut is_hidden = false;
-        for host in conditions.host_keys() {
+        for host in conditions.hosts.iter() {
             for method in &methods {
                 let key = (
                     route.path.shape(),
@@ -68,14 +140,50 @@ fn warn_about_shared_hosts(routes: &mut [RouteSettings]) {
     }
 }
 
-/// Finds open routes below a route with `allow` or `deny`.
+/// Finds open routes below a route with `allow`, `deny` or `auth-request`.
 fn warn_about_lost_restrictions(routes: &mut [RouteSettings]) {
-    let restricted = routes.iter().filter(|route| route.networks.restricts());
+    let restricted = routes.iter().filter(|route| route.is_restriction());
     let restricted = Vec::from_iter(restricted.cloned());
     for route in routes {
-        if restricted.iter().any(|other| route.escapes(other)) {
+        let escaped = Vec::from_iter(restricted.iter().filter(|other| route.escapes(other)));
+        if route.auth_request == AuthRequestSetting::Absent
+            && escaped.iter().any(|other| other.auth_request().is_some())
+        {
+            let message = "this route takes requests from a route with `auth-request`, and asks \
+                nobody: repeat the setting, or set `auth-request: off` if that is intended";
+            route.check.warn("path", message);
+        }
+
+        if !route.networks.restricts() && escaped.iter().any(|other| other.networks.restricts()) {
             let message = "this route takes requests from a route with `allow` or `deny`, and is open to all clients: repeat the restriction, or set `allow: \"::/0\"` if that is intended";
             route.check.warn("path", message);
+        }
+    }
+}
+
+/// Gives each route with `auth-request: off` the headers of the routes to which it is an exception.
+fn reserve_headers(routes: &mut [RouteSettings]) {
+    for index in 0..routes.len() {
+        if matches!(routes[index].auth_request, AuthRequestSetting::Off(_)) {
+            let wider = routes.iter().filter(|other| routes[index].escapes(other));
+            let names = wider
+                .filter_map(RouteSettings::auth_request)
+                .flat_map(|it| it.headers.clone());
+            routes[index].auth_request = AuthRequestSetting::Off(names.collect());
+        }
+    }
+}
+
+/// Finds different upstreams with one name, which would share their circuit breakers.
+fn warn_about_shared_names(routes: &mut [RouteSettings]) {
+    for index in 0..routes.len() {
+        let target = &routes[index].target;
+        if matches!(target, Target::Url(servers) if servers.name.is_some())
+            && routes.iter().any(|other| target.has_name_of(&other.target))
+        {
+            routes[index]
+                .check
+                .warn("name", "another route has this name for other servers");
         }
     }
 }
@@ -114,7 +222,9 @@ impl<'de> Visitor<'de> for RoutesVisitor {
             }
         }
 
+        reserve_headers(&mut routes);
         warn_about_shared_hosts(&mut routes);
+        warn_about_shared_names(&mut routes);
         warn_about_lost_restrictions(&mut routes);
 
         let checked = CheckedRules::new(routes, |route| {

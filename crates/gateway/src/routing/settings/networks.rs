@@ -4,10 +4,12 @@ use std::net::IpAddr;
 
 use catena_middleware::client_address::Network;
 
-use super::parsed::FromText;
+use serde::{Deserialize, Deserializer};
+
+use super::parsed::{FromText, ParsedList};
 
 /// The clients that may use a route. `deny` takes precedence.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(in crate::routing) struct Networks {
     /// Empty for all clients.
     pub(super) allow: Vec<Network>,
@@ -19,13 +21,23 @@ impl Networks {
         !self.allow.is_empty() || !self.deny.is_empty()
     }
 
+    /// An unknown client could be any, so only a route that allows all addresses admits it.
     pub(in crate::routing) fn admits(&self, client: Option<IpAddr>) -> bool {
         let Some(client) = client else {
-            return !self.restricts();
+            let has_all = |network: &Network| Network::parse("::/0") == Some(*network);
+            return self.deny.is_empty()
+                && (self.allow.is_empty() || self.allow.iter().any(has_all));
         };
         let has_client = |list: &[Network]| list.iter().any(|network| network.contains(client));
         (self.allow.is_empty() || has_client(&self.allow)) && !has_client(&self.deny)
     }
+}
+
+/// Reads a setting with one or more networks.
+pub(crate) fn networks<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Network>, D::Error> {
+    const EXPECTED: &str = "one or more IP addresses or networks, such as 10.0.0.0/8";
+    let list = ParsedList::deserialize(from).map(|ParsedList(list)| list);
+    list.map_err(|_about_allow| catena_util::de::invalid(EXPECTED))
 }
 
 impl FromText for Network {

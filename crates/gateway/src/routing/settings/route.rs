@@ -5,16 +5,17 @@ use std::{sync::Arc, time::Duration};
 use catena_middleware::{
     chain::RouteRules,
     gateway_request::ConfiguredRoute,
-    path::{PathPattern, RuleCheck, Segment},
+    path::{PathPattern, RuleCheck, Scope, Segment},
 };
 use catena_registry::{Scheme, ServiceName};
 use catena_transcode::CallRules;
 use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::{
-    Conditions, Servers, Target, Template, header_changes::HeaderChanges, networks::Networks,
-    rewrite::Rewrite,
+    AuthRequest, Conditions, Servers, Target, Template, auth_request::AuthRequestSetting,
+    header_changes::HeaderChanges, networks::Networks, rewrite::Rewrite,
 };
+use crate::routing::{files::Folder, reply::Reply};
 
 /// The settings of one route.
 #[derive(Clone, Debug)]
@@ -22,6 +23,7 @@ pub struct RouteSettings {
     pub(in crate::routing) path: PathPattern,
     pub(in crate::routing) conditions: Conditions,
     pub(in crate::routing) networks: Networks,
+    pub(super) auth_request: AuthRequestSetting,
     pub(in crate::routing) target: Target,
     /// The protocol that the instances speak, whatever they have registered.
     pub(in crate::routing) protocol: Option<Scheme>,
@@ -89,14 +91,72 @@ impl RouteSettings {
             && self.target.overlaps(&other.target)
     }
 
-    /// Whether this route takes requests from a route with `allow` or `deny`, and serves them to everyone.
+    pub(in crate::routing) fn folder(&self) -> Option<&Folder> {
+        match &self.target {
+            Target::Folder(folder) => Some(folder),
+            _ => None,
+        }
+    }
+
+    pub(in crate::routing) fn auth_request(&self) -> Option<&AuthRequest> {
+        match &self.auth_request {
+            AuthRequestSetting::On(request) => Some(request),
+            AuthRequestSetting::Absent | AuthRequestSetting::Off(_) => None,
+        }
+    }
+
+    /// The headers that only the `auth-request` of a wider route may set.
+    pub(in crate::routing) fn reserved_headers(&self) -> Option<HeaderChanges<HeaderValue>> {
+        match &self.auth_request {
+            AuthRequestSetting::Off(names) => {
+                Some(HeaderChanges::copying(names, &HeaderMap::new()))
+            }
+            AuthRequestSetting::Absent | AuthRequestSetting::On(_) => None,
+        }
+    }
+
+    pub(super) fn scope(&self) -> Scope<'_> {
+        Scope {
+            path: &self.path,
+            hosts: &self.conditions.hosts,
+            methods: &self.conditions.methods,
+        }
+    }
+
+    pub(in crate::routing) fn is_catch_all(&self) -> bool {
+        matches!(self.path.segments(), [Segment::Rest(_)])
+    }
+
+    /// Whether it has a fixed 4xx status. A catch-all with 404 only says that no route is left.
+    pub(in crate::routing) fn is_block(&self) -> bool {
+        match self.target {
+            Target::Reply(Reply::Text(StatusCode::NOT_FOUND, _)) => !self.is_catch_all(),
+            Target::Reply(Reply::Text(status, _)) => status.is_client_error(),
+            _ => false,
+        }
+    }
+
+    /// Whether it refuses some or all clients.
+    pub(in crate::routing) fn is_restriction(&self) -> bool {
+        self.is_block() || !self.networks.admits(None) || self.auth_request().is_some()
+    }
+
+    /// Whether it can refuse a client that the other route serves.
+    pub(super) fn is_stricter_than(&self, other: &Self) -> bool {
+        let by_address = !self.networks.admits(None) && self.networks != other.networks;
+        let by_service = self.auth_request().is_some() && self.auth_request != other.auth_request;
+        (self.is_block() || by_address || by_service) && !other.is_block()
+    }
+
+    /// Whether this route lies inside a restricted one, and takes requests from it.
     pub(super) fn escapes(&self, restricted: &Self) -> bool {
         let (own, other) = (&self.conditions, &restricted.conditions);
         let precedence =
             |conditions: &Conditions| (!conditions.hosts.is_empty(), conditions.count());
-        !self.networks.restricts()
-            && !matches!(self.target, Target::Reply(_))
-            && covers(restricted.path.segments(), self.path.segments())
+        let is_as_close = |host: &String| own.hosts.rank(host) >= other.hosts.rank(host);
+        !matches!(self.target, Target::Reply(_))
+            && restricted.path.covers(&self.path)
+            && own.hosts.shared_with(&other.hosts).iter().any(is_as_close)
             && (self.path.shape() != restricted.path.shape()
                 || precedence(own) >= precedence(other))
             && own.overlap(other)
@@ -115,17 +175,6 @@ impl RouteSettings {
                 ..self.forwarding
             },
             ..self.clone()
-        }
-    }
-}
-
-/// Whether the first pattern matches every path that the second one matches.
-fn covers(wide: &[Segment], narrow: &[Segment]) -> bool {
-    match (wide, narrow) {
-        ([], []) | ([Segment::Rest(_), ..], [_, ..]) => true,
-        ([], _) | (_, [] | [Segment::Rest(_), ..]) => false,
-        ([first, wide @ ..], [second, narrow @ ..]) => {
-            (first == second || matches!(first, Segment::Parameter(_))) && covers(wide, narrow)
         }
     }
 }

@@ -5,7 +5,7 @@ use std::{
     hash::{Hash, Hasher},
 };
 
-use catena_registry::channel::Roots;
+use catena_registry::{ServiceName, channel::Roots};
 use catena_util::de::{invalid, value};
 use http::uri::PathAndQuery;
 use serde::{
@@ -21,6 +21,9 @@ use super::{
     parsed::{FromText, Parsed},
 };
 
+/// The service name of all servers without a `name`, in errors and in `upstreams`.
+pub(crate) const EXTERNAL: &str = "external-server";
+
 /// Servers outside the registry, which share the requests of a route.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::routing) struct Servers {
@@ -28,6 +31,8 @@ pub(in crate::routing) struct Servers {
     pub(in crate::routing) urls: Vec<BaseUrl>,
     /// The certificates that are trusted for `https`.
     pub(in crate::routing) roots: Roots,
+    /// Their name in `upstreams` and in metrics.
+    pub(in crate::routing) name: Option<ServiceName>,
 }
 
 impl Hash for Servers {
@@ -48,8 +53,9 @@ impl Urls {
         self.urls.iter().any(BaseUrl::is_secure)
     }
 
-    pub(super) fn into_servers(self, trust: Option<Trust>) -> Servers {
+    pub(super) fn into_servers(self, trust: Option<Trust>, name: Option<ServiceName>) -> Servers {
         Servers {
+            name,
             urls: self.urls,
             roots: trust.map_or(Roots::System, |Trust(roots)| roots),
         }

@@ -45,6 +45,22 @@ impl Target {
         self.service_names().iter().any(|name| names.contains(name))
     }
 
+    /// Whether both are different upstreams with the same name.
+    pub(super) fn has_name_of(&self, other: &Self) -> bool {
+        let Self::Url(
+            own @ Servers {
+                name: Some(name), ..
+            },
+        ) = self
+        else {
+            return false;
+        };
+        match other {
+            Self::Url(other) => other.name == own.name && other != own,
+            _ => other.service_names().contains(&name.as_str()),
+        }
+    }
+
     fn service_names(&self) -> Vec<&str> {
         match self {
             Self::Services(services) => services.iter().map(|it| it.name.as_str()).collect(),

@@ -1,9 +1,12 @@
 //! [`Template`]: a text with placeholders for parts of a request.
 
-use catena_middleware::{RequestContext, observe::Peer, path::PathPattern, serve::OverTls};
+use catena_middleware::{
+    RequestContext,
+    observe::Peer,
+    path::{PathPattern, host},
+    serve::OverTls,
+};
 use http::Request;
-
-use super::host;
 
 const NAMES: [&str; 5] = ["host", "path", "scheme", "client", "trace-id"];
 

@@ -2,10 +2,10 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use catena_middleware::path::PathTree;
+use catena_middleware::path::{PathTree, host};
 use http::Request;
 
-use crate::routing::settings::{RouteSettings, host};
+use crate::routing::settings::RouteSettings;
 
 /// Finds the route for a request, as its position in the settings.
 #[derive(Debug, Default)]
@@ -42,10 +42,10 @@ impl RouteTable {
                 index,
                 route: route.clone(),
             };
-            for host in route.conditions.host_keys() {
+            for host in route.conditions.hosts.iter() {
                 hosts
                     .by_host
-                    .entry(host.to_owned())
+                    .entry(host.trim_start_matches('*').to_owned())
                     .or_default()
                     .push(candidate());
                 table.has_hosts = true;

@@ -13,7 +13,7 @@ request that the upstream received. Only these differences are normalised:
 - The media type of a 204, which only Catena sends: the response has no content.
 - ETag values: they are opaque, so each server revalidates its own.
 - Relative and absolute Location on the same host: both resolve to one URL. nginx omits its test port.
-- Parameters of Content-Type: only the media type is compared. Catena sends no charset for files.
+- Parameters of Content-Type: only the media type is compared.
 - application/javascript and text/javascript: RFC 9239 makes them equivalent.
 - Connection and Content-Length at the upstream: they are framing, and the body is compared.
 - TRACE_HEADERS at the upstream: Catena is a span of the trace.
@@ -71,6 +71,11 @@ class Echo(BaseHTTPRequestHandler):
             self.send_response(302)
             self.send_header("Location", "/login")
             self.send_header("Set-Cookie", "user=; Path=/")
+        elif self.path == "/verify":
+            user = self.headers.get("authorization")
+            self.send_response(200 if user or "public" in self.headers["x-original-uri"] else 401)
+            if user:
+                self.send_header("X-User", user)
         else:
             self.send_response(404 if "missing" in self.path else 200)
         self.send_header("X-Echo", json.dumps(echo))

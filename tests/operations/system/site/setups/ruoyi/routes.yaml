@@ -9,7 +9,6 @@ gateway:
       request-headers:
         set: { x-real-ip: "{client}", remote-host: "{client}" }
     - { path: /prod-api, redirect: /prod-api/ }
-    # `status` alone would not cover other spellings of these paths, such as //actuator.
-    - { path: "/actuator/{*rest}", status: 403, deny: &all [0.0.0.0/0, "::/0"] }
-    - { path: "/prod-api/actuator/{*rest}", status: 403, deny: *all }
-    - { path: "/prod-api/{service}/actuator/{*rest}", status: 403, deny: *all }
+    - { path: "/actuator/{*rest}", status: 403 }
+    - { path: "/prod-api/actuator/{*rest}", status: 403 }
+    - { path: "/prod-api/{service}/actuator/{*rest}", status: 403 }

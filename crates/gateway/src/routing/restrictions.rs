@@ -1,0 +1,163 @@
+//! [`Restrictions`]: applies `allow`, `deny`, `auth-request` and blocks to the requests of other routes.
+//!
+//! A block is a route with a fixed 4xx `status`. A restriction holds although another route has got
+//! the request, if
+//!
+//! - the routes overlap in part, as `/{app}/actuator` and `/api/{*rest}` do;
+//! - the service may read the request as one for the restricted route, such as `//admin` or `/ADMIN`;
+//! - or the request is for a file that the restricted path serves too.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use catena_middleware::{
+    Error, Reason, Result,
+    admit::target::normalize,
+    client_address::known_client,
+    path::{PathPattern, PathRules, Spelling, host},
+    reasons,
+};
+use http::Request;
+
+use super::{RouteSettings, RoutingSettings, router::Sender, settings::Target};
+
+static ADDRESS_NOT_ALLOWED: Reason = Reason::new(
+    403,
+    "ADDRESS_NOT_ALLOWED",
+    "不允许来自此地址的请求",
+    "requests from this address are not allowed",
+);
+
+/// All routes; none if no route is a restriction.
+#[derive(Default)]
+pub(super) struct Restrictions(PathRules<Rule>);
+
+struct Rule {
+    /// The position in the settings.
+    index: usize,
+    /// Without empty segments.
+    path: PathPattern,
+    route: Arc<RouteSettings>,
+}
+
+impl RoutingSettings {
+    /// A line for each restriction that holds for a request to `route`, except those for other paths of
+    /// a file, which depend on the disk of the gateway.
+    #[doc(hidden)]
+    pub fn explain_restrictions(
+        &self,
+        route: &RouteSettings,
+        mut request: Request<()>,
+    ) -> Result<BTreeSet<String>> {
+        request.extensions_mut().insert(route.rules());
+        let restrictions = Restrictions::new(&self.routes);
+
+        let mut lines = BTreeSet::new();
+        for Rule { index, route, .. } in restrictions.find(&request)? {
+            let name = route.conditions.hosts.qualify(route.path.as_str());
+            for (applies, effect) in [
+                (route.is_block(), "refuses everyone"),
+                (!route.networks.admits(None), "refuses some addresses"),
+                (
+                    route.auth_request().is_some(),
+                    "needs the consent of its auth-request",
+                ),
+            ] {
+                lines.extend(applies.then(|| format!("routes.{index} for {name} {effect}")));
+            }
+        }
+        Ok(lines)
+    }
+}
+
+impl Restrictions {
+    pub(super) fn new(routes: &[Arc<RouteSettings>]) -> Self {
+        let mut rules = PathRules::default();
+        if routes.iter().any(|route| route.is_restriction()) {
+            // Of equal rules, the last applies.
+            let mut routes = Vec::from_iter(routes.iter().cloned().enumerate());
+            routes.sort_by_key(|(_, route)| route.is_restriction());
+
+            for (index, route) in routes {
+                let path = PathPattern::parse(&normalize(route.path.as_str()));
+                let path = path.unwrap_or_else(|| route.path.clone());
+                let methods = route.conditions.methods.clone();
+                rules.push(&path.clone(), methods, Rule { index, path, route });
+            }
+        }
+        Self(rules)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Fails unless the client may send a request that `route` has got. Returns the position of a block
+    /// that answers in its place.
+    pub(super) fn check<B>(
+        &self,
+        sender: Sender,
+        route: &RouteSettings,
+        request: &mut Request<B>,
+    ) -> Result<Option<usize>> {
+        if self.is_empty() {
+            return Ok(None);
+        }
+
+        // The spellings depend on the rules.
+        request.extensions_mut().insert(route.rules());
+        let holding = self.find(request)?;
+
+        let client = known_client(request.extensions());
+        let admits = |route: &RouteSettings| sender == Sender::Job || route.networks.admits(client);
+        if !admits(route) || !holding.iter().all(|rule| admits(&rule.route)) {
+            return Err(Error::of(&ADDRESS_NOT_ALLOWED));
+        }
+        if route.is_block() {
+            return Ok(None);
+        }
+
+        // A redirect such as that from `/a/` to `/a` reveals nothing of its twin.
+        let is_twin = |rule: &Rule| {
+            matches!(route.target, Target::Reply(_))
+                && rule.path.as_str() == normalize(route.path.as_str())
+        };
+        for rule in holding.into_iter().filter(|rule| !is_twin(rule)) {
+            if rule.route.is_block() {
+                return Ok(Some(rule.index));
+            }
+            if rule
+                .route
+                .auth_request()
+                .is_some_and(|needed| Some(needed) != route.auth_request())
+            {
+                let cause = format!(
+                    "the route lacks the `auth-request` of routes.{}",
+                    rule.index
+                );
+                return Err(Error::of(&reasons::PERMISSION_DENIED).with_source(cause));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The routes whose restrictions hold for a request.
+    fn find<B>(&self, request: &Request<B>) -> Result<Vec<&Rule>> {
+        let host = host(request).unwrap_or_default();
+        let rank = |rule: &Rule| rule.route.conditions.rank(&host, request.headers());
+        let host_rank = |rule: &Rule| rule.route.conditions.hosts.rank(&host);
+        let find = |spelling| self.0.find_overlapping(&spelling, rank, host_rank);
+
+        // A catch-all only answers what is left, and names no path that a service could mistake.
+        let of_spellings = Spelling::others(request, self.0.has_capitals())?
+            .into_iter()
+            .flat_map(find)
+            .filter(|rule| !(rule.route.is_block() && rule.route.is_catch_all()));
+        let of_file = Spelling::of_file(request)
+            .flat_map(find)
+            .filter(|rule| !rule.path.matches(&normalize(request.uri().path())));
+
+        let mut holding = find(Spelling::of(request));
+        holding.extend(of_spellings.chain(of_file));
+        Ok(holding)
+    }
+}

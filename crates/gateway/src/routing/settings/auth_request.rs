@@ -1,0 +1,110 @@
+//! [`AuthRequest`]: the setting `auth-request`.
+
+use std::fmt;
+
+use catena_registry::ServiceName;
+use http::{HeaderName, Uri};
+use serde::{
+    Deserialize, Deserializer,
+    de::{Error, MapAccess, Unexpected, Visitor, value::MapAccessDeserializer},
+};
+
+use super::{
+    Address,
+    parsed::{Parsed, ParsedList, invalid},
+    servers::{Trust, Urls},
+};
+
+/// The service that decides whether a request may pass.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::routing) struct AuthRequest {
+    pub(in crate::routing) address: Address,
+    /// A path, which can have a query.
+    pub(in crate::routing) target: Uri,
+    /// The headers of the answer that the upstream gets.
+    pub(in crate::routing) headers: Vec<HeaderName>,
+}
+
+/// The setting as it is written.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) enum AuthRequestSetting {
+    #[default]
+    Absent,
+    /// The route is an intended exception to wider ones. The upstream trusts their `headers`, so these are
+    /// removed.
+    Off(Vec<HeaderName>),
+    On(Box<AuthRequest>),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Fields {
+    service: Option<Parsed<ServiceName>>,
+    url: Option<Urls>,
+    trust: Option<Trust>,
+    #[serde(default)]
+    path: String,
+    #[serde(default)]
+    headers: ParsedList<HeaderName>,
+}
+
+impl Fields {
+    /// The error says what is expected.
+    fn into_request(self) -> Result<AuthRequest, &'static str> {
+        if self.trust.is_some() && !self.url.as_ref().is_some_and(Urls::has_https) {
+            return Err("`trust` only with a `url` that starts with https://");
+        }
+        let (base, address) = match (self.service, self.url) {
+            (Some(Parsed(name)), None) => (String::new(), Address::Service(name, None)),
+            (None, Some(urls)) => (
+                urls.path.clone(),
+                Address::Url(urls.into_servers(self.trust, None)),
+            ),
+            _ => return Err("either `service` or `url`"),
+        };
+
+        // There is no default: the start page of most services answers everyone with 200.
+        let is_path =
+            (self.path.is_empty() || self.path.starts_with('/')) && !self.path.contains(['{', '$']);
+        let target = (base + &self.path).parse().ok().filter(|_| is_path);
+        Ok(AuthRequest {
+            address,
+            target: target
+                .ok_or("a `path` with a leading slash and no placeholders, such as /check")?,
+            headers: self.headers.0,
+        })
+    }
+}
+
+impl<'de> Deserialize<'de> for AuthRequestSetting {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_any(TableOrOff)
+    }
+}
+
+struct TableOrOff;
+
+impl<'de> Visitor<'de> for TableOrOff {
+    type Value = AuthRequestSetting;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a table such as { service: login, path: /check }, or off")
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<Self::Value, E> {
+        self.visit_str(&value.to_string())
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
+        match text.to_ascii_lowercase().as_str() {
+            "off" | "false" => Ok(AuthRequestSetting::Off(Vec::new())),
+            _ => Err(E::invalid_value(Unexpected::Str("…"), &self)),
+        }
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<Self::Value, A::Error> {
+        let fields = Fields::deserialize(MapAccessDeserializer::new(table))?;
+        let request = fields.into_request().map_err(invalid::<A::Error>)?;
+        Ok(AuthRequestSetting::On(request.into()))
+    }
+}

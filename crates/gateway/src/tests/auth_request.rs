@@ -1,0 +1,81 @@
+//! Routes that ask a service whether a request may pass.
+
+use serde_json::json;
+
+use super::fixture::{
+    TestGateway,
+    echo_service::{EchoService, Message},
+};
+
+/// Returns the gateway, the service that is asked, and the upstream.
+async fn start() -> (TestGateway, EchoService, EchoService) {
+    let gateway = TestGateway::start().await;
+    let (login, shop) = (EchoService::start().await, EchoService::start().await);
+    let ask = json!({"url": login.url(), "path": "/check", "headers": ["x-user-id", "x-role"]});
+    gateway.set_routes(json!([
+        {"path": "/**", "url": shop.url()},
+        {"path": "/cart/**", "url": shop.url(), "auth-request": ask},
+        {"path": "/cart/help", "url": shop.url(), "auth-request": "off"},
+    ]));
+    (gateway, login, shop)
+}
+
+#[tokio::test]
+async fn the_upstream_gets_the_headers_of_the_answer_and_not_those_of_the_client() {
+    let (gateway, login, shop) = start().await;
+    login.respond_with(Message::new(
+        "200",
+        &[("x-user-id", "7"), ("set-cookie", "s=2")],
+    ));
+
+    let headers = [
+        ("cookie", "s=1"),
+        ("x-role", "root"),
+        ("x_role", "root"),
+        ("x-original-uri", "/"),
+    ];
+    let response = gateway
+        .client()
+        .await
+        .call_with("POST", "/cart?a", &headers, "tea")
+        .await;
+    assert_eq!(response.status, 200, "{response:?}");
+    assert_eq!(response.headers["set-cookie"], "s=2");
+
+    let question = login.take_requests().remove(0);
+    assert_eq!((&*question.line, question.body.len()), ("GET /check", 0));
+    assert_eq!(question.headers["cookie"], "s=1");
+    assert_eq!(question.headers["x-original-uri"], "/cart?a");
+
+    let passed = shop.take_requests().remove(0);
+    assert_eq!(passed.body, "tea");
+    assert_eq!(passed.headers["x-user-id"], "7");
+    assert!(passed.headers.values().all(|value| value != "root"));
+}
+
+#[tokio::test]
+async fn only_a_success_lets_a_request_pass() {
+    let (gateway, login, shop) = start().await;
+    let mut client = gateway.client().await;
+
+    for (answer, expected) in [
+        ("401", 401),
+        ("403", 403),
+        ("302", 302),
+        ("404", 503),
+        ("500", 503),
+    ] {
+        login.respond_with(Message::new(answer, &[("location", "/login")]));
+        assert_eq!(client.call("GET", "/cart", None).await.status, expected);
+    }
+    for spelling in ["/CART", "//cart", "/cart;a/1"] {
+        assert_eq!(client.call("GET", spelling, None).await.status, 403);
+    }
+
+    assert!(shop.take_requests().is_empty());
+
+    client
+        .call_with("GET", "/cart/help", &[("x-role", "root")], "")
+        .await;
+    assert!(!shop.take_requests()[0].headers.contains_key("x-role"));
+}
