@@ -1,5 +1,5 @@
 //! The log of changes, in the store. An entry is written before its change is made, so that no
-//! change is missing.
+//! change is missing. Publications that were made elsewhere are added when the log is read.
 
 use catena_app::data::now_ms;
 use catena_client::{
@@ -10,15 +10,21 @@ use catena_client::{
     request,
 };
 use catena_middleware::{Error, Result};
+use catena_registry::config::Meta;
 use serde::{Deserialize, Serialize};
 
-use crate::{KEY_ROOT, console::Console, errors::unavailable, secrets::hide, view::shorten};
+use crate::{
+    KEY_ROOT, console::Console, errors::unavailable, language::t, secrets::hide, view::shorten,
+};
 
 /// Older entries are deleted.
 pub(crate) const ENTRIES_MAX: usize = 1000;
 
 /// The most characters of each text in an entry.
 const TEXT_CHARS_MAX: usize = 300;
+
+/// The console publishes a document within this time after it has written the entry.
+const PUBLICATION_MS: i64 = 10_000;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Entry {
@@ -51,11 +57,50 @@ fn newest(console: &Console, count: usize) -> RangeRequest {
 
 /// The last entries, the newest first.
 pub(crate) async fn read(console: &Console, count: usize) -> Result<Vec<Entry>> {
-    let stored = console.store.range(newest(console, count)).await?;
-    Ok(stored
+    let (stored, mut published) = tokio::try_join!(
+        console.store.range(newest(console, count)),
+        publications(console, count)
+    )?;
+    let mut entries: Vec<Entry> = stored
         .iter()
         .flat_map(|kv| serde_json::from_slice(&kv.value))
-        .collect())
+        .collect();
+
+    published.retain(|publication| {
+        !entries.iter().any(|entry| {
+            (&entry.object, &entry.author) == (&publication.object, &publication.author)
+                && (0..PUBLICATION_MS).contains(&publication.at_ms.saturating_sub(entry.at_ms))
+        })
+    });
+    entries.append(&mut published);
+    entries.sort_by_key(|entry| std::cmp::Reverse(entry.at_ms));
+    entries.truncate(count);
+    Ok(entries)
+}
+
+/// The current versions of the documents that have changed last, whoever has published them.
+async fn publications(console: &Console, count: usize) -> Result<Vec<Entry>> {
+    let prefix = console.store.prefix("config-meta");
+    let last = RangeRequest {
+        limit: count as i64,
+        sort_order: SortOrder::Descend.into(),
+        sort_target: SortTarget::Mod.into(),
+        ..request::get_prefix(prefix.clone())
+    };
+
+    let stored = console.store.range(last).await?;
+    let entries = stored.iter().filter_map(|kv| {
+        let meta: Meta = serde_json::from_slice(&kv.value).ok()?;
+        let summary = format!("{} {} {}", t("version", "版本"), meta.version, meta.comment);
+        Some(Entry {
+            at_ms: meta.at_ms.try_into().ok()?,
+            author: brief(&meta.author),
+            action: "publish".to_owned(),
+            object: brief(&String::from_utf8_lossy(kv.key.get(prefix.len()..)?)),
+            outcome: Some(Ok(brief(&summary))),
+        })
+    });
+    Ok(entries.collect())
 }
 
 fn brief(text: &str) -> String {

@@ -60,7 +60,7 @@ pub(super) async fn add_limit<'a>(
 
     let same = policies
         .iter()
-        .position(|it| requests(it) == requests(&new));
+        .position(|it| it.hosts().is_empty() && requests(it) == requests(&new));
     let text = match same {
         Some(index) => append(&text, format, &format!("{POLICIES}/{index}/limits"), limit)?,
         None => {

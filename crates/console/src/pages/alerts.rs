@@ -52,6 +52,39 @@ pub(super) async fn page(console: &Console, user: &User) -> Result<Page> {
     Ok(Page::new(t("Alerts", "告警"), content))
 }
 
+/// One line for an open incident: its most serious alert, and its likely cause.
+pub(super) fn banner(incident: &Incident) -> Markup {
+    let firing = Vec::from_iter(incident.alerts.iter().filter(|it| it.resolved_ms.is_none()));
+    let is_of_store = |alert: &Alert| matches!(alert.kind, AlertKind::Quorum | AlertKind::Member);
+    let worst = firing
+        .iter()
+        .rev()
+        .max_by_key(|alert| (is_of_store(alert), alert.severity()));
+    let details = format!("alerts#incident-{}", incident.id);
+
+    html! {
+        p.problem {
+            a href=(details) { (worst.map_or_else(|| subject(Some(incident.id), None), |alert| headline(alert))) }
+            @if firing.len() > 1 { (t(" · further alerts: ", " · 更多告警：")) (firing.len() - 1) }
+            @if let Some(cause) = incident.causes.first() {
+                (t(" · likely cause: ", " · 可能的原因："))
+                a href=(page_of(cause).unwrap_or(details)) { (cause.name) }
+            }
+        }
+    }
+}
+
+/// The page about a cause, if there is one.
+fn page_of(cause: &Cause) -> Option<String> {
+    use CauseKind::{Configuration, Consumer, Deployment, Instance, Service};
+
+    match cause.kind {
+        Service | Instance | Consumer | Deployment => Some(link_to("service", "name", &cause.name)),
+        Configuration => Some("changes".to_owned()),
+        _ => None,
+    }
+}
+
 fn incident(incident: &Incident, user: &User) -> Markup {
     html! {
         section.card id={ "incident-" (incident.id) } {
@@ -203,22 +236,22 @@ fn sparkline(values: &[f64]) -> Markup {
 }
 
 fn cause(cause: &Cause) -> Markup {
-    let (kind, is_service) = match cause.kind {
-        CauseKind::Service => (t("service", "服务"), true),
-        CauseKind::Instance => (t("instance", "实例"), true),
-        CauseKind::Consumer => (t("consumer", "消费者"), true),
-        CauseKind::Deployment => (t("deployment", "部署"), true),
-        CauseKind::Database => (t("database", "数据库"), false),
-        CauseKind::Cache => (t("cache", "缓存"), false),
-        CauseKind::Queue => (t("queue", "队列"), false),
-        CauseKind::External => (t("external server", "外部服务"), false),
-        CauseKind::Store => (t("store", "存储"), false),
-        CauseKind::Configuration => (t("configuration", "配置"), false),
+    let kind = match cause.kind {
+        CauseKind::Service => t("service", "服务"),
+        CauseKind::Instance => t("instance", "实例"),
+        CauseKind::Consumer => t("consumer", "消费者"),
+        CauseKind::Deployment => t("deployment", "部署"),
+        CauseKind::Database => t("database", "数据库"),
+        CauseKind::Cache => t("cache", "缓存"),
+        CauseKind::Queue => t("queue", "队列"),
+        CauseKind::External => t("external server", "外部服务"),
+        CauseKind::Store => t("store", "存储"),
+        CauseKind::Configuration => t("configuration", "配置"),
     };
 
     html! {
         li {
-            strong { @if is_service { a href=(link_to("service", "name", &cause.name)) { (cause.name) } } @else { (cause.name) } }
+            strong { @if let Some(page) = page_of(cause) { a href=(page) { (cause.name) } } @else { (cause.name) } }
             " " (cause.instance.as_deref().unwrap_or_default()) " " (badge(Tone::Plain, kind)) " " (t("share of the blame: ", "归因占比：")) (percent(cause.score))
             @for one in &cause.evidence { div.muted { (evidence(one)) } }
         }

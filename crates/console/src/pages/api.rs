@@ -37,7 +37,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
     let chosen = chosen.unwrap_or_else(|| first.to_owned());
     let (method, path) = chosen.split_once(' ').unwrap_or_default();
 
-    let configured = Vec::from_iter(routes.iter().filter(|it| it.counts_as(&chosen)));
+    let configured = Vec::from_iter(routes.iter().filter(|it| it.serves(&chosen)));
     let host = configured
         .first()
         .and_then(|route| route.hosts().into_iter().next());

@@ -55,14 +55,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
 
     let edge_count = topology.as_ref().map_or(0, |it| it.edges.len());
     let paging = Paging::new(params, edge_count, PAGE_EDGES)?;
-    let firing = incidents.iter().flatten().flat_map(|it| &it.alerts);
-    let mut firing = Vec::from_iter(firing.filter(|it| it.resolved_ms.is_none()));
-    firing.sort_by_key(|it| {
-        (
-            !matches!(it.kind, AlertKind::Quorum | AlertKind::Member),
-            std::cmp::Reverse(it.severity()),
-        )
-    });
+    let open = incidents.as_deref().unwrap_or_default();
 
     let down = checks
         .iter()
@@ -71,11 +64,9 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     let content = html! {
         (totals(topology.as_ref().ok(), cluster.as_ref().ok(), &down, incidents.as_deref().ok()))
         div #open-alerts {
-            @for alert in firing.iter().take(ALERTS_SHOWN) {
-                p.problem { a href="alerts" { (alerts::headline(alert)) } }
-            }
-            @if firing.len() > ALERTS_SHOWN {
-                p { a href="alerts" { (t("Further alerts: ", "更多告警：")) (firing.len() - ALERTS_SHOWN) } }
+            @for incident in open.iter().take(ALERTS_SHOWN) { (alerts::banner(incident)) }
+            @if open.len() > ALERTS_SHOWN {
+                p { a href="alerts" { (t("Further incidents: ", "更多事件：")) (open.len() - ALERTS_SHOWN) } }
             }
         }
         div #health { (health_card(&checks)) }
@@ -183,33 +174,32 @@ fn totals(
 
     let leader =
         cluster.and_then(|(status, members)| members.iter().find(|it| it.id == status.leader));
-    let totals = [
-        (
-            t("Open incidents", "未解决的事件"),
-            open.map(|it| it.len().to_string()),
-        ),
-        (
-            t("Services with traffic", "有流量的服务"),
-            services.map(|it| it.len().to_string()),
-        ),
-        (t("Errors", "错误率"), errors),
-        (
-            t("Members", "存储成员"),
-            cluster.map(|(_, all)| match down.len() {
-                0 => all.len().to_string(),
-                down => format!("{} / {}", all.len().saturating_sub(down), all.len()),
-            }),
-        ),
-        (t("Leader", "主节点"), leader.map(|it| it.name.clone())),
-        (
-            t("Size of the store", "存储大小"),
-            cluster.map(|it| bytes(it.0.db_size as f64)),
-        ),
-    ];
+    let members = cluster.map(|(_, all)| match down.len() {
+        0 => all.len().to_string(),
+        down => format!("{} / {}", all.len().saturating_sub(down), all.len()),
+    });
+
+    // A figure fails while the page of alerts says so.
+    let incidents = open.unwrap_or_default();
+    let fires = |kind| {
+        let mut alerts = incidents.iter().flat_map(|it| &it.alerts);
+        alerts.any(|alert| alert.kind == kind && alert.resolved_ms.is_none())
+    };
 
     html! {
-        dl.totals { @for (title, value) in &totals { div { dt { (title) } dd { (value.as_deref().unwrap_or("–")) } } } }
+        dl.totals {
+            (total(t("Open incidents", "未解决的事件"), open.map(|it| it.len().to_string()), !incidents.is_empty()))
+            (total(t("Services with traffic", "有流量的服务"), services.map(|it| it.len().to_string()), false))
+            (total(t("Errors", "错误率"), errors, fires(AlertKind::Errors)))
+            (total(t("Members", "存储成员"), members, !down.is_empty()))
+            (total(t("Leader", "主节点"), leader.map(|it| it.name.clone()), fires(AlertKind::Quorum)))
+            (total(t("Size of the store", "存储大小"), cluster.map(|it| bytes(it.0.db_size as f64)), fires(AlertKind::StoreQuota)))
+        }
     }
+}
+
+fn total(title: &str, value: Option<String>, is_failing: bool) -> Markup {
+    html! { div.failed[is_failing] { dt { (title) } dd { (value.as_deref().unwrap_or("–")) } } }
 }
 
 fn edges(topology: &Topology, paging: &Paging) -> Markup {

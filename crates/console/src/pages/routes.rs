@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use catena_collector::{ProcessReport, topology::Summary};
+use catena_collector::{
+    ProcessReport,
+    topology::{Node, Summary},
+};
 use catena_middleware::Result;
 use catena_registry::config::SHARED;
 use maud::{Markup, html};
@@ -49,7 +52,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
         div { @if let Some(error) = topology.as_ref().err().or(processes.as_ref().err()) { (problem(error)) } }
         section.card #routes {
             h2 { (t("Configured routes", "已配置的路由")) (sources(&documents, ROUTES)) }
-            (configured(&routes[paging.range], &figures))
+            (configured(&Vec::from_iter(&routes[paging.range]), &routes, &figures))
             (paging.links)
             @if user.may_change { (route_form()) }
         }
@@ -78,12 +81,29 @@ fn charts(route: &str) -> String {
     )
 }
 
+/// The card with the routes to a service, if there are any.
+pub(super) async fn to_service(console: &Console, name: &str, gateway: Option<&Node>) -> Markup {
+    let settings = settings(&console.store).await.unwrap_or_default();
+    let all = Rule::all(&settings, ROUTES);
+    let routes = Vec::from_iter(all.iter().filter(|route| route.leads_to(name)));
+    let figures = gateway.map(|it| it.routes.clone()).unwrap_or_default();
+
+    html! {
+        @if !routes.is_empty() {
+            section.card #gateway-routes {
+                h2 { (t("Routes of the gateway", "网关路由")) }
+                (configured(&routes, &all, &figures))
+            }
+        }
+    }
+}
+
 /// A route has a row for each method that has requests.
-fn configured(routes: &[Rule<'_>], figures: &Figures) -> Markup {
+fn configured(routes: &[&Rule<'_>], all: &[Rule<'_>], figures: &Figures) -> Markup {
     let rows = html! {
         @for route in routes {
-            @let own = Vec::from_iter(figures.iter().filter(|(name, _)| route.counts_as(name)));
-            @let idle = format!("{} {}", route.methods.first().map_or("GET", String::as_str), hide(&route.path));
+            @let own = Vec::from_iter(figures.iter().filter(|(name, _)| route.counts_as(name, all)));
+            @let idle = format!("{} {}", route.methods.first().map_or("GET", String::as_str), hide(&route.label(all)));
             @let lines = own.len().max(1);
             @for line in 0..lines {
                 tr {
@@ -102,8 +122,12 @@ fn configured(routes: &[Rule<'_>], figures: &Figures) -> Markup {
         }
     };
 
-    let shares_path =
-        |it: &Rule<'_>| routes.iter().filter(|other| other.path == it.path).count() > 1;
+    let shares_path = |it: &&Rule<'_>| {
+        let same = all
+            .iter()
+            .filter(|other| other.path == it.path && other.hosts() == it.hosts());
+        same.count() > 1
+    };
     html! {
         (table(&figure_titles(&[t("Route", "路由"), t("Target", "目标"), t("Charts", "图表")], &[]), &rows))
         @if routes.iter().any(shares_path) {
@@ -116,6 +140,7 @@ pub(super) fn target(route: &Rule<'_>) -> Markup {
     let services = route.services();
     let total = services.iter().map(|it| it.weight).sum::<Option<u64>>();
     let options = [
+        "name",
         "folder",
         "fallback",
         "redirect",
@@ -148,7 +173,7 @@ pub(super) fn target(route: &Rule<'_>) -> Markup {
 fn others(routes: &[Rule<'_>], figures: &Figures) -> Markup {
     let rows = html! {
         @for (name, summary) in figures {
-            @if !routes.iter().any(|it| it.counts_as(name)) {
+            @if !routes.iter().any(|it| it.counts_as(name, routes)) {
                 tr { td { a href=(charts(name)) { (name) } } (figure_cells(Some(summary))) }
             }
         }
@@ -203,7 +228,7 @@ fn policies(settings: &Value, processes: &[ProcessReport]) -> Markup {
     let metrics = Metrics::of(processes);
     let rows = html! {
         @for policy in Rule::all(settings, POLICIES) {
-            @let (name, limits) = (policy.name(), list(policy.settings, "/limits"));
+            @let (name, limits) = (policy.with_hosts(&policy.name()), list(policy.settings, "/limits"));
             @for limit in limits.iter().map(Limit::of) {
                 @let count = |result: &str| metrics.sum("limit_requests_total", &name, |label, it| match label {
                     "limit" => limit.has_name(it),
@@ -265,6 +290,7 @@ fn limit_title(limit: &Limit) -> Markup {
             "route" => (t("for all requests together", "所有请求合计")),
             header => { (t("for each value of ", "按请求头 ")) code { (hide(header)) } }
         }
+        @if !limit.scopes.is_empty() { (t(", with the scope ", "，权限范围 ")) code { (hide(&limit.scopes)) } }
         ", " (if limit.is_shared { t("all gateways together", "所有网关合计") } else { t("each gateway", "每个网关") })
     }
 }

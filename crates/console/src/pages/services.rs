@@ -19,6 +19,7 @@ use crate::{
     language::t,
     params::{Params, link, link_to},
     secrets::{hide, hide_value},
+    sources::routes::GATEWAY,
     timeouts::{PART_TIMEOUT, part},
     user::User,
     view::{
@@ -172,8 +173,11 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         mesh::proxies(console, &name),
     );
 
+    let (canary, gateway_routes) = tokio::join!(
+        canary::card(console, user, &name, topology.as_ref().ok()),
+        super::routes::to_service(console, &name, node(&topology, GATEWAY)),
+    );
     let node = node(&topology, &name);
-    let canary = canary::card(console, user, &name, topology.as_ref().ok()).await;
     let paging = Paging::new(
         params,
         instances.as_ref().map_or(0, |it| it.len()),
@@ -208,6 +212,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         }
         (card(t("Instances", "实例"), &instances))
         div { (canary) }
+        div { (gateway_routes) }
         div { (scaling) }
         div { (mesh) }
         div.columns {

@@ -1,6 +1,9 @@
 //! The routes and policies in the gateway's documents.
 
-use catena_middleware::{Result, path::Methods};
+use catena_middleware::{
+    Result,
+    path::{HostPatterns, Methods},
+};
 use catena_registry::balance::Selector;
 use serde_json::Value;
 
@@ -74,15 +77,36 @@ impl<'a> Rule<'a> {
         list(tree, pointer).iter().map(Self::of).collect()
     }
 
-    /// Such as `GET,POST /users`. A policy has this name in metrics.
+    /// Such as `GET,POST /users`.
     pub(crate) fn name(&self) -> String {
         let name = format!("{} {}", self.methods.join(","), self.path);
         name.trim_start().to_owned()
     }
 
+    /// A name with the hosts of this rule, as it is in metrics.
+    pub(crate) fn with_hosts(&self, name: &str) -> String {
+        HostPatterns::from_iter(self.hosts()).qualify(name)
+    }
+
+    /// The path of a route in metrics. It has the hosts if `all` routes have the path for other hosts too.
+    pub(crate) fn label(&self, all: &[Self]) -> String {
+        match all
+            .iter()
+            .any(|other| other.path == self.path && other.hosts() != self.hosts())
+        {
+            true => self.with_hosts(&self.path),
+            false => self.path.clone(),
+        }
+    }
+
     /// Whether the figures with a name such as `GET /users` belong to this route.
-    pub(crate) fn counts_as(&self, figures: &str) -> bool {
-        let (method, path) = figures.split_once(' ').unwrap_or(("POST", figures));
+    pub(crate) fn counts_as(&self, figures: &str, all: &[Self]) -> bool {
+        self.serves(HostPatterns::unqualified(figures)) && figures.ends_with(&self.label(all))
+    }
+
+    /// Whether the route has the method and the path of a name such as `GET /users`.
+    pub(crate) fn serves(&self, name: &str) -> bool {
+        let (method, path) = name.split_once(' ').unwrap_or(("POST", name));
         let is_listed = |it: &String| it == method || (it == "GET" && method == "HEAD");
         path == self.path && (self.methods.is_empty() || self.methods.iter().any(is_listed))
     }
@@ -113,7 +137,23 @@ impl<'a> Rule<'a> {
             let names = self.settings[key].as_object().into_iter().flatten();
             names.map(move |(name, _)| format!("{title} {name}"))
         });
-        lists.chain(others).collect()
+
+        let asked = ["service", "url"]
+            .map(|key| texts(&self.settings["auth-request"][key]))
+            .concat();
+        let asked = asked.iter().map(|it| format!("auth-request {it}"));
+        lists.chain(others).chain(asked).collect()
+    }
+
+    /// Whether a route sends requests to a service, also as copies or as questions.
+    pub(crate) fn leads_to(&self, service: &str) -> bool {
+        let mut others = ["/name", "/mirror", "/auth-request/service"].into_iter();
+        self.services().iter().any(|entry| entry.service == service)
+            || others.any(|key| {
+                self.settings
+                    .pointer(key)
+                    .is_some_and(|name| name == service)
+            })
     }
 
     /// The services that get the requests of a route.
@@ -179,12 +219,18 @@ pub(crate) struct Limit {
     /// `address`, `user`, `route`, or the name of a header.
     pub(crate) by: String,
     pub(crate) is_shared: bool,
+    /// Such as `gold or partner`; empty for all clients.
+    pub(crate) scopes: String,
 }
 
 impl Limit {
     pub(crate) fn of(settings: &Value) -> Self {
         let by = settings.pointer("/by/header").or(settings.get("by"));
+        let mut scopes = texts(&settings["scopes"]);
+        scopes.sort();
+
         Self {
+            scopes: scopes.join(" or "),
             rate: text(settings.get("rate").unwrap_or(settings)),
             by: by.map_or("address".to_owned(), |by| text(by).trim().to_lowercase()),
             is_shared: catena_text::boolean(&text(&settings["shared"])).unwrap_or(false),
@@ -194,6 +240,9 @@ impl Limit {
     /// Whether it has this name in metrics, such as `100/s by address`.
     pub(crate) fn has_name(&self, name: &str) -> bool {
         let (rate, by) = name.split_once(" by ").unwrap_or_default();
-        by == self.by && catena_text::rate(rate).ok() == catena_text::rate(&self.rate).ok()
+        let (by, scopes) = by.split_once(" for ").unwrap_or((by, ""));
+        by == self.by
+            && scopes == self.scopes
+            && catena_text::rate(rate).ok() == catena_text::rate(&self.rate).ok()
     }
 }
