@@ -36,8 +36,14 @@ pub(super) async fn check(store: &RemoteStore) -> (Vec<Finding>, bool) {
         clock(&url, &response.ok()?.ok()?, SystemTime::now())
     });
     let (state, clocks) = tokio::join!(probe.read(TIME_LIMIT), join_all(clocks));
-    let checks = state.checks(catena_util::now_ms()).into_iter().map(finding);
-    let findings = checks.chain(clocks.into_iter().flatten());
+
+    // A wrong clock stops no start, so it has a warning of its own here.
+    let mut checks = state.checks(catena_util::now_ms());
+    checks.retain(|check| check.subject.rsplit(' ').next() != Some("clock"));
+    let findings = checks
+        .into_iter()
+        .map(finding)
+        .chain(clocks.into_iter().flatten());
     (findings.collect(), state.quorum == Quorum::Confirmed)
 }
 

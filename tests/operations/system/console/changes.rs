@@ -170,7 +170,16 @@ async fn an_incident_is_shown_and_silenced(chain: &mut Chain) -> Result<()> {
     };
 
     let silence = async {
-        console.wait_for("", "gateway: errors").await?;
+        console.wait_for("alerts", "gateway: errors").await?;
+        let overview = console.wait_for("", "likely cause: <a href=").await?;
+        assert_eq!(
+            overview
+                .matches("<p class=\"problem\"><a href=\"alerts#incident-1\"")
+                .count(),
+            1
+        );
+        assert!(overview.contains("<div class=\"failed\"><dt>Errors"));
+
         console
             .wait_for("alerts", "Likely causes</h3><ol><li>")
             .await?;

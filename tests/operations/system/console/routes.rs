@@ -126,6 +126,19 @@ async fn routes_and_limits_are_added_and_have_figures(chain: &mut Chain) -> Resu
     .await?;
     let counts = "each address, each gateway</td><td class=\"number\">3</td><td class=\"number failed\">1</td>";
     console.wait_for("routes", counts).await?;
+
+    let file = chain.path("app.yaml");
+    std::fs::write(&file, "a: 1")?;
+    chain
+        .catena(&format!("ctl config put greeter app.yaml {file}"))
+        .await?
+        .ok()?;
+    console
+        .wait_for("", "Publish <code>greeter/app.yaml")
+        .await?;
+    console
+        .wait_for("service?name=greeter", "Routes of the gateway")
+        .await?;
     console.wait_for("changes", "Add limit").await.map(drop)
 }
 
