@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! tests/run system fault_run                                            one short run
-//! CATENA_FAULT_SEEDS=1-40 tests/run system fault_run --test-threads 4   40 runs of 15 events
+//! CATENA_FAULT_SEEDS=1-40 tests/run system fault_run --test-threads 3   40 runs of 15 events
 //! ```
 
 mod actions;
