@@ -79,3 +79,21 @@ async fn only_a_success_lets_a_request_pass() {
         .await;
     assert!(!shop.take_requests()[0].headers.contains_key("x-role"));
 }
+
+#[tokio::test]
+async fn a_cached_answer_lets_no_request_pass() {
+    let (gateway, login) = (TestGateway::start().await, EchoService::start().await);
+    let ask = json!({"url": login.url(), "path": "/check"});
+    gateway.configure(json!({
+        "routes": [{"path": "/cart", "status": 200, "auth-request": ask}],
+        "upstreams": {"external-server": {"fallback": "1h"}},
+    }));
+
+    let mut client = gateway.client().await;
+    assert_eq!(client.call("GET", "/cart", None).await.status, 200);
+
+    login.respond_with(Message::new("503", &[]));
+    let refused = client.call("GET", "/cart", None).await;
+    assert_eq!(refused.reason(), "AUTH_REQUEST_FAILED");
+    assert_eq!(refused.headers["x-stale"], "1");
+}

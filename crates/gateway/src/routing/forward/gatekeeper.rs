@@ -9,8 +9,8 @@ use axum::{
 };
 use catena_app::{Identity, ResponseDeadline};
 use catena_middleware::{
-    Error, Reason, Result, client_address::TrustedProxy, observe::Peer, path::authority,
-    protocol::Protocol, reasons, serve::OverTls,
+    Error, Reason, Result, client_address::TrustedProxy, context::STALE, observe::Peer,
+    path::authority, protocol::Protocol, reasons, serve::OverTls,
 };
 use http::{Extensions, HeaderName, HeaderValue, StatusCode, header};
 use tokio::time::{Instant, timeout_at};
@@ -74,6 +74,11 @@ impl Gatekeeper {
             .map_err(|error| failure().with_source(error))?
             .into_parts();
         let _unused = timeout_at(deadline, to_bytes(body, BODY_BYTES_MAX)).await;
+
+        // With a `fallback` in `upstreams`, a failed call returns an earlier answer.
+        if answer.headers.contains_key(STALE) {
+            return Err(failure().with_source("only a cached answer is available"));
+        }
 
         let mut refusal = match answer.status {
             status if status.is_success() => {
