@@ -132,9 +132,11 @@ impl<'a> Run<'a> {
              --backup-bucket 's3://key:secret@backups/shop?endpoint=http://{CLIENT}:{BUCKET_PORT}'",
             self.model.hosts.join(",")
         ))?;
+        // With fewer heartbeats, more runs can share a machine.
         let settings = format!(
             "interval = '{}s'\nkeep = {BACKUPS_KEPT}\nbucket-keep = {BACKUPS_KEPT}\nreserve = 0\n\
              [settings.member]\nquota-backend-bytes = 8388608\n\
+             heartbeat-interval = 400\nelection-timeout = 2000\n\
              [settings.collector]\nresolution = '3s'",
             BACKUP_INTERVAL.as_secs()
         );
