@@ -1,4 +1,4 @@
-//! `proxy`: the gateway as a reverse proxy, compared with nginx, HAProxy, Envoy and grpc-gateway.
+//! `proxy`: the gateway as a reverse proxy, compared with nginx, HAProxy, Envoy, Caddy, Traefik and grpc-gateway.
 
 use std::{fs, path::PathBuf};
 
@@ -11,7 +11,7 @@ use crate::{
     proxy::{self, Case, Plan, Programs, Testbed, measure, method, tables},
 };
 
-/// Compare the gateway with nginx, HAProxy, Envoy and grpc-gateway
+/// Compare the gateway with nginx, HAProxy, Envoy, Caddy, Traefik and grpc-gateway
 #[derive(Args, Debug)]
 pub(crate) struct Proxy {
     /// The program `catena` (default: a release build of the working tree)

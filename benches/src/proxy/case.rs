@@ -69,23 +69,35 @@ impl Case {
                 Proxy::Nginx,
                 Proxy::Haproxy,
                 Proxy::Envoy,
+                Proxy::Caddy,
+                Proxy::Traefik,
             ],
-            Case::Large | Case::Tls | Case::Http2 | Case::Grpc => {
-                &[Proxy::Catena, Proxy::Nginx, Proxy::Haproxy, Proxy::Envoy]
-            }
+            Case::Large | Case::Tls | Case::Http2 => &[
+                Proxy::Catena,
+                Proxy::Nginx,
+                Proxy::Haproxy,
+                Proxy::Envoy,
+                Proxy::Caddy,
+                Proxy::Traefik,
+            ],
+            Case::Grpc => &[Proxy::Catena, Proxy::Nginx, Proxy::Haproxy, Proxy::Envoy],
         }
     }
 
-    /// The highest ratio of Catena's CPU time per request to that of a peer.
-    pub(super) fn goal(self) -> Option<(f64, Proxy)> {
+    /// The highest ratios of Catena's CPU time per request to those of peers.
+    pub(super) fn goals(self) -> &'static [(f64, Proxy)] {
         match self {
-            Case::Small => Some((1.15, Proxy::Nginx)),
-            Case::Large => Some((1.1, Proxy::Nginx)),
-            Case::Token | Case::TokenLarge | Case::File => Some((1.5, Proxy::Nginx)),
-            Case::Logged => Some((1.25, Proxy::Nginx)),
-            Case::Grpc => Some((0.7, Proxy::Envoy)),
-            Case::RestToGrpc => Some((0.5, Proxy::GrpcGateway)),
-            Case::Tls | Case::Http2 => None,
+            Case::Small => &[
+                (1.15, Proxy::Nginx),
+                (0.5, Proxy::Caddy),
+                (0.5, Proxy::Traefik),
+            ],
+            Case::Large => &[(1.1, Proxy::Nginx)],
+            Case::Token | Case::TokenLarge | Case::File => &[(1.5, Proxy::Nginx)],
+            Case::Logged => &[(1.25, Proxy::Nginx)],
+            Case::Grpc => &[(0.7, Proxy::Envoy)],
+            Case::RestToGrpc => &[(0.5, Proxy::GrpcGateway)],
+            Case::Tls | Case::Http2 => &[],
         }
     }
 

@@ -180,6 +180,62 @@ pub(super) fn haproxy(site: Site<'_>) -> String {
     )
 }
 
+/// Caddy. It adds the forwarding headers by default.
+pub(super) fn caddy(site: Site<'_>) -> String {
+    let servers = lines(site.upstreams, |address| format!("to {address}"));
+    let directory = site.directory.display();
+    let (scheme, tls) = if site.case.has_tls() {
+        (
+            "https",
+            format!("tls {directory}/{CERTIFICATE_FILE} {directory}/{KEY_FILE}"),
+        )
+    } else {
+        ("http", String::new())
+    };
+
+    format!(
+        "{{
+            admin off
+            auto_https off
+            default_sni localhost
+        }}
+        {scheme}://:{} {{
+            bind {}
+            {tls}
+            reverse_proxy {{
+                {servers}
+                lb_policy round_robin
+                header_up X-Request-Id {{http.request.uuid}}
+                transport http {{
+                    keepalive_idle_conns_per_host 256
+                }}
+            }}
+        }}\n",
+        site.listen.port(),
+        site.listen.ip()
+    )
+}
+
+/// Traefik's routes. It adds the forwarding headers by default, and needs a plugin for request ids.
+pub(super) fn traefik(site: Site<'_>) -> Value {
+    let server = |address| json!({"url": format!("http://{address}")});
+    let servers = Vec::from_iter(site.upstreams.iter().map(server));
+    let mut routes = json!({"http": {
+        "routers": {"all": {"rule": "PathPrefix(`/`)", "service": "web"}},
+        "services": {"web": {"loadBalancer": {"servers": servers}}},
+    }});
+
+    if site.case.has_tls() {
+        let files = json!({
+            "certFile": site.directory.join(CERTIFICATE_FILE),
+            "keyFile": site.directory.join(KEY_FILE),
+        });
+        routes["tls"]["stores"]["default"]["defaultCertificate"] = files;
+        routes["http"]["routers"]["all"]["tls"] = json!({});
+    }
+    routes
+}
+
 /// Envoy. With `use_remote_address`, it adds the three headers by default.
 pub(super) fn envoy(site: Site<'_>) -> Value {
     let routes = json!([{"match": {"prefix": "/"}, "route": {"cluster": "service"}}]);

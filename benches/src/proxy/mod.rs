@@ -1,4 +1,4 @@
-//! The gateway as a reverse proxy, compared with nginx, HAProxy, Envoy and grpc-gateway.
+//! The gateway as a reverse proxy, compared with nginx, HAProxy, Envoy, Caddy, Traefik and grpc-gateway.
 //!
 //! ```text
 //! cargo run --release -p catena-benches -- proxy

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
-use framework::programs::{envoy, grpc_gateway, peers_dir};
+use framework::programs::{envoy, grpc_gateway, peers_dir, traefik};
 
 use super::{Case, load};
 
@@ -22,6 +22,8 @@ pub(crate) enum Proxy {
     Nginx,
     Haproxy,
     Envoy,
+    Caddy,
+    Traefik,
     GrpcGateway,
 }
 
@@ -34,6 +36,8 @@ impl Proxy {
             Proxy::Nginx => "nginx",
             Proxy::Haproxy => "HAProxy",
             Proxy::Envoy => "Envoy",
+            Proxy::Caddy => "Caddy",
+            Proxy::Traefik => "Traefik",
             Proxy::GrpcGateway => "grpc-gateway",
         }
     }
@@ -137,6 +141,12 @@ fn find_peer(proxy: Proxy) -> Result<(PathBuf, String)> {
         Proxy::Envoy => {
             let path = envoy()?;
             let version = version(&path, "--version")?;
+            Ok((path, version))
+        }
+        Proxy::Caddy => find_installed("caddy", "caddy", "version"),
+        Proxy::Traefik => {
+            let path = traefik()?.join("traefik");
+            let version = version(&path, "version")?;
             Ok((path, version))
         }
         Proxy::GrpcGateway => {

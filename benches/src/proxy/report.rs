@@ -25,8 +25,8 @@ pub(crate) fn method(plan: Plan) -> String {
   protection of upstreams. Its token is signed with the key of `catena ctl auth init`.
 - Only \"Catena with traces\" uses a collector, with the default sampling. The collector shares the cores, so its work counts in the
   throughput, but not in the CPU time.
-- nginx, HAProxy and Envoy have one thread for each core, keep their upstream connections, add forwarding headers and a request id, and
-  write no request log. nginx gets the same token, but neither checks it nor limits the rate. grpc-gateway has its default options.
+- The peers use all cores, keep their upstream connections, add forwarding headers, and write no request log. All but Traefik add a
+  request id. nginx gets the same token, but neither checks it nor limits the rate. grpc-gateway has its default options.
 - Memory is the growth of a new proxy's anonymous resident memory with {IDLE_CONNECTIONS} connections, each idle after one response. It excludes
   the kernel's memory, and tables that a proxy fills at its start.
 - Allocations include reallocations. They are counted in a separate gateway with a counting allocator, under the same load.
@@ -36,8 +36,13 @@ pub(crate) fn method(plan: Plan) -> String {
 
 /// The sections with the goals and with all results.
 pub(crate) fn tables(outcomes: &[Outcome]) -> String {
-    let goals = Case::value_variants().iter();
-    let goals: String = goals.filter_map(|case| goal_row(outcomes, *case)).collect();
+    let mut goals = String::new();
+    for &case in Case::value_variants() {
+        for &(goal, peer) in case.goals() {
+            goals += &goal_row(outcomes, case, goal, peer);
+        }
+    }
+
     let results: String = outcomes.iter().map(|it| result_row(outcomes, it)).collect();
     let traces = traces(outcomes).unwrap_or_default();
     format!(
@@ -71,20 +76,19 @@ fn traces(outcomes: &[Outcome]) -> Option<String> {
     ))
 }
 
-fn goal_row(outcomes: &[Outcome], case: Case) -> Option<String> {
-    let (goal, peer) = case.goal()?;
+fn goal_row(outcomes: &[Outcome], case: Case, goal: f64, peer: Proxy) -> String {
     let ratio = ratio(outcomes, case, peer);
     let verdict = match ratio {
         Some(ratio) if ratio.median <= goal => "met",
         Some(_) => "**missed**",
         None => "not measured",
     };
-    Some(format!(
+    format!(
         "| {} | {} | ≤ {goal} | {} | {verdict} |\n",
         case.title(),
         peer.title(),
         ratio.map(shown).unwrap_or_default()
-    ))
+    )
 }
 
 fn result_row(outcomes: &[Outcome], outcome: &Outcome) -> String {

@@ -161,6 +161,19 @@ impl<'a> Testbed<'a> {
                 command.args(["--concurrency", &site.threads.to_string()]);
                 command.arg("--config-path").arg(config);
             }
+            Proxy::Caddy => {
+                let config = self.write("Caddyfile", config::caddy(site))?;
+                command.args(["run", "--config"]).arg(config);
+                command.env("XDG_CONFIG_HOME", site.directory);
+                command.env("XDG_DATA_HOME", site.directory);
+            }
+            Proxy::Traefik => {
+                let config = self.write("routes.yaml", config::traefik(site).to_string())?;
+                command.arg("--global.checknewversion=false");
+                command.arg(format!("--entrypoints.web.address={}", site.listen));
+                command.arg(format!("--providers.file.filename={}", config.display()));
+                command.arg("--providers.file.watch=false");
+            }
             Proxy::GrpcGateway => {
                 let addresses = [site.listen, site.upstreams[0]];
                 command.arg("gateway");

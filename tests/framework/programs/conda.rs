@@ -1,4 +1,4 @@
-//! Kubernetes, its clients and a server with the API of S3, from conda-forge.
+//! Kubernetes, its clients, Traefik and a server with the API of S3, from conda-forge.
 
 use std::{path::PathBuf, process::Command};
 
@@ -26,6 +26,11 @@ pub fn helm() -> Result<PathBuf, MissingProgram> {
 /// The folder with `weed`.
 pub fn seaweedfs() -> Result<PathBuf, MissingProgram> {
     install("seaweedfs", "seaweedfs=4.18")
+}
+
+/// The folder with `traefik`.
+pub fn traefik() -> Result<PathBuf, MissingProgram> {
+    install("traefik", "traefik=3.7.1")
 }
 
 fn install(name: &'static str, packages: &str) -> Result<PathBuf, MissingProgram> {
