@@ -9,7 +9,9 @@
 use std::fmt::{self, Display};
 
 use catena_middleware::{
-    Error, Result, admit::target::normalize, chain::RouteRules, path::Spelling,
+    Error, Result,
+    chain::RouteRules,
+    path::{FileAlias, Spelling},
     protocol::is_websocket,
 };
 use http::{Method, Request};
@@ -235,9 +237,10 @@ impl<B> Rules<'_, B> {
         let Some(settings) = self.settings else {
             return;
         };
-        for alias in Spelling::of_file(self.request) {
-            for rule in settings.access.find_overlapping(&alias, host) {
-                if !rule.path.matches(&normalize(self.request.uri().path())) {
+        for alias in FileAlias::of(self.request) {
+            let spelling = Spelling::new(self.request.method(), &alias.path);
+            for rule in settings.access.find_overlapping(&spelling, host) {
+                if alias.passes_on(&rule.path, self.request) {
                     requirement.add_demand_of(rule);
                 }
             }

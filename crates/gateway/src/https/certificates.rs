@@ -1,6 +1,6 @@
 //! [`Certificates`]: those in files, and those from ACME.
 
-use std::{fs, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use catena_acme::{Acme, Binding};
 use catena_app::{
@@ -124,7 +124,7 @@ fn binding(settings: &ModuleSettings) -> Result<Option<Binding>, String> {
     let Some(path) = settings.get(&ACME_EAB) else {
         return Ok(None);
     };
-    let text = fs::read_to_string(&path)
+    let text = catena_text::read_file(&path)
         .map_err(|error| format!("cannot read --gateway-acme-eab {path}: {error}"))?;
     let binding = catena_text::trim(&text).parse().map(Some);
     binding.map_err(|error| format!("--gateway-acme-eab {path}: {error}"))

@@ -13,7 +13,7 @@ use catena_middleware::{
     Error, Reason, Result,
     admit::target::normalize,
     client_address::known_client,
-    path::{PathPattern, PathRules, Spelling, host},
+    path::{FileAlias, PathPattern, PathRules, Spelling, host},
     reasons,
 };
 use http::Request;
@@ -152,9 +152,10 @@ impl Restrictions {
             .into_iter()
             .flat_map(find)
             .filter(|rule| !(rule.route.is_block() && rule.route.is_catch_all()));
-        let of_file = Spelling::of_file(request)
-            .flat_map(find)
-            .filter(|rule| !rule.path.matches(&normalize(request.uri().path())));
+        let of_file = FileAlias::of(request).iter().flat_map(|alias| {
+            let rules = find(Spelling::new(request.method(), &alias.path)).into_iter();
+            rules.filter(move |rule| alias.passes_on(&rule.path, request))
+        });
 
         let mut holding = find(Spelling::of(request));
         holding.extend(of_spellings.chain(of_file));

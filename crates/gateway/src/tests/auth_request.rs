@@ -12,10 +12,12 @@ async fn start() -> (TestGateway, EchoService, EchoService) {
     let gateway = TestGateway::start().await;
     let (login, shop) = (EchoService::start().await, EchoService::start().await);
     let ask = json!({"url": login.url(), "path": "/check", "headers": ["x-user-id", "x-role"]});
+    let other = json!({"url": format!("{}/guest/", login.url())});
     gateway.set_routes(json!([
         {"path": "/**", "url": shop.url()},
         {"path": "/cart/**", "url": shop.url(), "auth-request": ask},
         {"path": "/cart/help", "url": shop.url(), "auth-request": "off"},
+        {"path": "/guests", "url": shop.url(), "auth-request": other},
     ]));
     (gateway, login, shop)
 }
@@ -73,11 +75,23 @@ async fn only_a_success_lets_a_request_pass() {
     }
 
     assert!(shop.take_requests().is_empty());
+}
 
-    client
-        .call_with("GET", "/cart/help", &[("x-role", "root")], "")
-        .await;
-    assert!(!shop.take_requests()[0].headers.contains_key("x-role"));
+#[tokio::test]
+async fn no_route_to_the_upstream_passes_the_clients_identity_on() {
+    let (gateway, login, shop) = start().await;
+    let mut client = gateway.client().await;
+
+    for path in ["/cart/help", "/news", "/guests"] {
+        client
+            .call_with("GET", path, &[("x-role", "root")], "")
+            .await;
+        assert!(
+            !shop.take_requests()[0].headers.contains_key("x-role"),
+            "{path}"
+        );
+    }
+    assert_eq!(&*login.take_requests()[0].line, "GET /guest/");
 }
 
 #[tokio::test]

@@ -135,6 +135,39 @@ async fn a_restricted_file_is_restricted_under_every_path() {
     }
 }
 
+/// G2.
+#[tokio::test]
+async fn links_and_routes_to_subfolders_escape_only_wider_restrictions() {
+    let gateway = TestGateway::with_authentication().await;
+    let www = gateway.www();
+    let file = gateway.write_file("staff/forms/pay.pdf", "secret");
+    std::os::unix::fs::symlink(file, www.join("link.pdf")).unwrap();
+
+    let open = json!({"path": "/**", "public": true});
+    let site = json!({"path": "/**", "folder": www});
+    let part = json!({"path": "/forms/**", "folder": www, "rewrite": "/staff/forms/**"});
+    for (path, is_wider) in [
+        ("/staff/forms/pay.pdf", false),
+        ("/staff/forms/**", false),
+        ("/staff/**", true),
+    ] {
+        for (routes, access) in [
+            (json!([site, part]), json!([open, {"path": path}])),
+            (
+                json!([site, part, {"path": path, "status": 401}]),
+                json!([open]),
+            ),
+        ] {
+            gateway.configure_with_files(json!({"routes": routes}));
+            gateway.set_access(access);
+
+            assert_eq!(gateway.get("/link.pdf", &[]).await.status, 401, "{path}");
+            let status = gateway.get("/forms/pay.pdf", &[]).await.status;
+            assert_eq!(status, if is_wider { 200 } else { 401 }, "{path}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn only_browsers_get_the_pages_of_their_host_for_the_gateways_own_errors() {
     let (gateway, shop) = (

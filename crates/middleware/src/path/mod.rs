@@ -30,5 +30,5 @@ pub use pattern::PathPattern;
 pub use pattern::Segment;
 pub use rules::PathRules;
 #[doc(hidden)]
-pub use spelling::{FileAliases, Spelling};
+pub use spelling::{FileAlias, FileAliases, Spelling};
 pub use tree::PathTree;

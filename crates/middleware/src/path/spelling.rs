@@ -20,8 +20,9 @@ use std::borrow::Cow;
 
 use http::{HeaderName, Method, Request, header};
 
+use super::PathPattern;
 use crate::{
-    admit::target::decode,
+    admit::target::{decode, normalize},
     chain::RouteRules,
     error::{Error, Result, reasons},
     protocol::Protocol,
@@ -52,7 +53,35 @@ const PATH_CHANGES: [fn(&str) -> String; 7] = [
 /// The extension of a request for a file that other paths serve too, as `/staff/index.html` does for
 /// `/staff/`.
 #[derive(Clone, Debug)]
-pub struct FileAliases(pub Vec<String>);
+pub struct FileAliases(pub Vec<FileAlias>);
+
+/// Another path of the requested file.
+#[derive(Clone, Debug)]
+pub struct FileAlias {
+    /// The path.
+    pub path: String,
+    /// If the request's route serves only a part of what the alias's route serves: a path of the latter
+    /// that lies beside this part.
+    pub beside: Option<String>,
+}
+
+impl FileAlias {
+    /// The aliases of a request.
+    pub fn of<B>(request: &Request<B>) -> &[Self] {
+        let aliases = request.extensions().get();
+        aliases.map_or(&[], |FileAliases(aliases)| aliases)
+    }
+
+    /// Whether a restriction that matches this alias holds for the request. It does not if it matches the
+    /// request itself, for which it may have an exception, or if the request's route lies inside it.
+    pub fn passes_on<B>(&self, restricted: &PathPattern, request: &Request<B>) -> bool {
+        let is_wider = self
+            .beside
+            .as_ref()
+            .is_some_and(|path| restricted.matches(path));
+        !is_wider && !restricted.matches(&normalize(request.uri().path()))
+    }
+}
 
 /// A method and a path for which rules are looked up.
 #[derive(Debug)]
@@ -120,15 +149,6 @@ impl<'a> Spelling<'a> {
             }
         }
         Ok(spellings)
-    }
-
-    /// The [`FileAliases`] of a request. The restrictions for them hold, except those that match the
-    /// request itself, for which it may have an exception.
-    pub fn of_file<B>(request: &'a Request<B>) -> impl Iterator<Item = Self> {
-        let aliases = request.extensions().get().into_iter();
-        aliases
-            .flat_map(|FileAliases(paths)| paths)
-            .map(|path| Self::new(request.method(), path))
     }
 
     /// The method.

@@ -5,31 +5,57 @@ use std::{
     sync::Arc,
 };
 
-use catena_middleware::path::{FileAliases, Segment, host};
+use catena_middleware::path::{FileAlias, FileAliases, Segment, host};
 use http::Request;
 
 use super::{folder::INDEX, relative_path};
 use crate::routing::RouteSettings;
 
+/// Stands for any file that no rule names.
+const UNNAMED_FILE: &str = "~unnamed~";
+
 /// The paths of the file that `own` serves for a request, in all `routes` for the same host.
-///
-/// A route for a subfolder is an exception to a route for the whole folder, so the latter is left out.
 pub(in crate::routing) fn aliases<B>(
     file: &Path,
     own: &RouteSettings,
     routes: &[Arc<RouteSettings>],
     request: &Request<B>,
 ) -> FileAliases {
-    let (host, own_root) = (host(request).unwrap_or_default(), root(own));
-    let routes = routes.iter().filter(|route| {
-        route.conditions.hosts.rank(&host).is_some() && root(route).starts_with(&own_root)
-    });
-    FileAliases(
-        routes
-            .filter_map(|route| paths(file, route))
-            .flatten()
-            .collect(),
-    )
+    let host = host(request).unwrap_or_default();
+    let link_target = link_target(file, own);
+    let neighbour = root(own).with_file_name(UNNAMED_FILE);
+
+    let mut aliases = Vec::new();
+    for route in routes {
+        if route.conditions.hosts.rank(&host).is_none() {
+            continue;
+        }
+
+        let beside = paths(&neighbour, route).and_then(|mut paths| paths.pop());
+        let files = [Some(file), link_target.as_deref()].into_iter().flatten();
+        for path in files.filter_map(|file| paths(file, route)).flatten() {
+            aliases.push(FileAlias {
+                path,
+                beside: beside.clone(),
+            });
+        }
+    }
+    FileAliases(aliases)
+}
+
+/// Where symbolic links lead from a fileof a route, if that is another place.
+fn link_target(file: &Path, route: &RouteSettings) -> Option<PathBuf> {
+    let folder = &route.folder()?.path;
+    let resolved = file
+        .canonicalize()
+        .ok()
+        .filter(|resolved| resolved != file)?;
+
+    // The folder itself is often a link to the current release.
+    match resolved.strip_prefix(folder.canonicalize().ok()?) {
+        Ok(name) => Some(folder.join(name)).filter(|target| target != file),
+        Err(_outside) => Some(resolved),
+    }
 }
 
 /// The folder below which all files are that the paths of a route name.

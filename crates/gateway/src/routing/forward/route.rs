@@ -160,6 +160,9 @@ impl Route {
             ControlFlow::Break(refusal) => return Ok(refusal),
         };
 
+        if let Some(reserved) = &self.reserved_headers {
+            reserved.apply_to_request(request.headers_mut());
+        }
         let mut response = self
             .serve(request, protocol, Some(&pass.for_upstream))
             .await?;

@@ -30,9 +30,8 @@ pub(in crate::routing) struct AuthRequest {
 pub(super) enum AuthRequestSetting {
     #[default]
     Absent,
-    /// The route is an intended exception to wider ones. The upstream trusts their `headers`, so these are
-    /// removed.
-    Off(Vec<HeaderName>),
+    /// The route is an intended exception to wider ones.
+    Off,
     On(Box<AuthRequest>),
 }
 
@@ -54,7 +53,8 @@ impl Fields {
         if self.trust.is_some() && !self.url.as_ref().is_some_and(Urls::has_https) {
             return Err("`trust` only with a `url` that starts with https://");
         }
-        let (base, address) = match (self.service, self.url) {
+        let ends_in_slash = self.url.as_ref().is_some_and(|urls| urls.ends_in_slash);
+        let (mut base, address) = match (self.service, self.url) {
             (Some(Parsed(name)), None) => (String::new(), Address::Service(name, None)),
             (None, Some(urls)) => (
                 urls.path.clone(),
@@ -62,6 +62,11 @@ impl Fields {
             ),
             _ => return Err("either `service` or `url`"),
         };
+
+        // Django and others answer `/check` with a redirect to `/check/`.
+        if ends_in_slash && !base.is_empty() && self.path.is_empty() {
+            base.push('/');
+        }
 
         // There is no default: the start page of most services answers everyone with 200.
         let is_path =
@@ -97,7 +102,7 @@ impl<'de> Visitor<'de> for TableOrOff {
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
         match text.to_ascii_lowercase().as_str() {
-            "off" | "false" => Ok(AuthRequestSetting::Off(Vec::new())),
+            "off" | "false" => Ok(AuthRequestSetting::Off),
             _ => Err(E::invalid_value(Unexpected::Str("…"), &self)),
         }
     }

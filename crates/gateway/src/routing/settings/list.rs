@@ -10,7 +10,7 @@ use std::{
 use catena_app::auth::is_broad;
 use catena_middleware::path::CheckedRules;
 use catena_util::de::invalid;
-use http::HeaderName;
+use http::{HeaderName, header};
 use serde::{
     Deserialize, Deserializer,
     de::{SeqAccess, Visitor, value::SeqAccessDeserializer},
@@ -161,15 +161,26 @@ fn warn_about_lost_restrictions(routes: &mut [RouteSettings]) {
     }
 }
 
-/// Gives each route with `auth-request: off` the headers of the routes to which it is an exception.
+/// Gives each route the `headers` of those with an `auth-request` that it escapes, or whose upstream it shares.
 fn reserve_headers(routes: &mut [RouteSettings]) {
-    for index in 0..routes.len() {
-        if matches!(routes[index].auth_request, AuthRequestSetting::Off(_)) {
-            let wider = routes.iter().filter(|other| routes[index].escapes(other));
-            let names = wider
-                .filter_map(RouteSettings::auth_request)
-                .flat_map(|it| it.headers.clone());
-            routes[index].auth_request = AuthRequestSetting::Off(names.collect());
+    // An upstream verifies these itself, and its other routes need the client's.
+    let credentials = [header::AUTHORIZATION, header::COOKIE];
+
+    let guarded = routes.iter().filter(|route| route.auth_request().is_some());
+    for other in Vec::from_iter(guarded.cloned()) {
+        for route in routes.iter_mut() {
+            if !route.target.overlaps(&other.target) && !route.escapes(&other) {
+                continue;
+            }
+            for name in other
+                .auth_request()
+                .iter()
+                .flat_map(|request| &request.headers)
+            {
+                if !credentials.contains(name) && !route.reserved_headers.contains(name) {
+                    route.reserved_headers.push(name.clone());
+                }
+            }
         }
     }
 }

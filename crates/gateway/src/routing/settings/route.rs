@@ -9,7 +9,7 @@ use catena_middleware::{
 };
 use catena_registry::{Scheme, ServiceName};
 use catena_transcode::CallRules;
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use super::{
     AuthRequest, Conditions, Servers, Target, Template, auth_request::AuthRequestSetting,
@@ -24,6 +24,8 @@ pub struct RouteSettings {
     pub(in crate::routing) conditions: Conditions,
     pub(in crate::routing) networks: Networks,
     pub(super) auth_request: AuthRequestSetting,
+    /// The headers that the upstream trusts, because the `auth-request` of another route sets them.
+    pub(super) reserved_headers: Vec<HeaderName>,
     pub(in crate::routing) target: Target,
     /// The protocol that the instances speak, whatever they have registered.
     pub(in crate::routing) protocol: Option<Scheme>,
@@ -101,18 +103,14 @@ impl RouteSettings {
     pub(in crate::routing) fn auth_request(&self) -> Option<&AuthRequest> {
         match &self.auth_request {
             AuthRequestSetting::On(request) => Some(request),
-            AuthRequestSetting::Absent | AuthRequestSetting::Off(_) => None,
+            AuthRequestSetting::Absent | AuthRequestSetting::Off => None,
         }
     }
 
-    /// The headers that only the `auth-request` of a wider route may set.
+    /// The removal of the headers that only the `auth-request` of another route may set.
     pub(in crate::routing) fn reserved_headers(&self) -> Option<HeaderChanges<HeaderValue>> {
-        match &self.auth_request {
-            AuthRequestSetting::Off(names) => {
-                Some(HeaderChanges::copying(names, &HeaderMap::new()))
-            }
-            AuthRequestSetting::Absent | AuthRequestSetting::On(_) => None,
-        }
+        let names = &self.reserved_headers;
+        (!names.is_empty()).then(|| HeaderChanges::copying(names, &HeaderMap::new()))
     }
 
     pub(super) fn scope(&self) -> Scope<'_> {

@@ -46,6 +46,8 @@ pub(super) struct Urls {
     urls: Vec<BaseUrl>,
     /// Without a trailing slash.
     pub(super) path: String,
+    /// Whether the path was written with one.
+    pub(super) ends_in_slash: bool,
 }
 
 impl Urls {
@@ -77,6 +79,7 @@ impl FromText for Urls {
         is_valid.then(|| Self {
             urls: vec![url],
             path: path.to_owned(),
+            ends_in_slash: text.ends_with('/'),
         })
     }
 }
