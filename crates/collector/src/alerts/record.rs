@@ -34,7 +34,7 @@ impl Shared for Record {
             let alerts = Vec::from_iter(
                 it.alerts
                     .iter()
-                    .map(|it| (it.worsened_ms(), it.resolved_ms, it.severity)),
+                    .map(|it| (it.worsened_ms(), it.resolved_ms, it.severity, &it.member)),
             );
             let causes = Vec::from_iter(it.causes.iter().map(|it| (&it.name, it.kind)));
             (it.id, it.resolved_ms, alerts, causes)
@@ -96,6 +96,9 @@ fn merge_incident(own: &mut Incident, other: &Incident) {
                     };
                 }
                 same.resolved_ms = resolved_ms;
+                if same.member.is_empty() {
+                    same.member.clone_from(&alert.member);
+                }
             }
             None => own.alerts.push(alert.clone()),
         }
@@ -161,6 +164,17 @@ mod tests {
             own.merge(other);
             assert_eq!(own, risen);
         }
+    }
+
+    #[test]
+    fn member_of_an_alert_reaches_the_other_collectors() {
+        let mut old = record("m1", None);
+        let mut named = old.clone();
+        named.incidents[0].alerts[0].member = "m1".to_owned();
+        assert_ne!(old.outline(), named.outline());
+
+        old.merge(&named);
+        assert_eq!(old, named);
     }
 
     #[test]

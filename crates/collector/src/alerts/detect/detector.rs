@@ -313,11 +313,11 @@ impl Detector {
                 started_ms: alert.started_ms,
                 severity: Some(alert.severity()),
                 escalated_ms: alert.escalated_ms,
-                // A process can still report just after the removal of its member.
-                member: alert.member.clone().max(finding.alert.member.clone()),
+                member: alert.member.clone(),
                 ..finding.alert.clone()
             };
         }
+        self.failures.name_member(alert);
 
         let holds = finding.is_some()
             || self.failures.holds(alert)

@@ -24,6 +24,8 @@ pub(super) struct Failures {
     since_ms: BTreeMap<AlertKey, i64>,
     /// The expiring certificates of processes that have shut down in order.
     retired: BTreeSet<AlertKey>,
+    /// The names of present and removed members. A process can still report after the removal of its member.
+    known_members: BTreeSet<String>,
 }
 
 impl Failures {
@@ -31,6 +33,13 @@ impl Failures {
     pub(super) fn sample(&mut self, checks: Vec<Check>, of_stopped: Vec<Check>, clock: Clock) {
         let keyed = |check: Check| Some((check.alert.clone()?, check));
         self.checks = checks.into_iter().filter_map(keyed).collect();
+
+        for (kind, service, name) in self.checks.keys() {
+            let is_member = *kind == AlertKind::Member && service == STORE;
+            if is_member && self.known_members.len() < GAUGES_MAX {
+                self.known_members.insert(name.clone());
+            }
+        }
 
         // A full disk stays full without its process, but a certificate is no longer served.
         for (key, check) in of_stopped.into_iter().filter_map(keyed) {
@@ -93,11 +102,18 @@ impl Failures {
                 findings.remove(key);
             }
             if let Some(finding) = findings.get_mut(key) {
-                if self.is_member(&check.host) {
-                    finding.alert.member.clone_from(&check.host);
-                }
+                self.name_member(&mut finding.alert);
                 finding.alert.advice.clone_from(&check.advice);
             }
+        }
+    }
+
+    /// Notes the member on whose machine the subject of an alert is. An alert can begin before the members are known.
+    pub(super) fn name_member(&self, alert: &mut Alert) {
+        if let Some(check) = self.checks.get(&alert.key())
+            && self.known_members.contains(&check.host)
+        {
+            alert.member.clone_from(&check.host);
         }
     }
 

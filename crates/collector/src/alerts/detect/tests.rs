@@ -335,6 +335,25 @@ fn full_disk_of_a_dead_member_alerts_until_the_member_is_removed() {
 }
 
 #[test]
+fn alert_from_before_the_members_were_known_ends_with_its_member() {
+    let mut system = warm(13);
+    let expiry = (system.now_ms / 1000 + 86_400) as f64;
+    let labels = [("service", "gateway")];
+    system.gauges = vec![gauge("catena_certificate_expiry_timestamp_seconds", &labels, expiry)];
+    system.run(1);
+    assert_eq!(firing(&system), ["certificate a"]);
+
+    // The certificate is renewed, and its machine is removed within the quiet time.
+    system.gauges[0].value += 1e8;
+    system.checks = vec![Check::of_alert(AlertKind::Member, (super::finding::STORE, "a"), "")];
+    system.run(2);
+    system.checks.clear();
+    system.dead = "gateway";
+    system.run(400);
+    assert_eq!(firing(&system), [""; 0]);
+}
+
+#[test]
 fn missing_gauges_resolve_only_the_certificate_of_a_process_that_has_shut_down() {
     for (is_stopping, remaining) in [(false, 3), (true, 2)] {
         let (mut system, labels) = (warm(14), [("service", "gateway")]);
