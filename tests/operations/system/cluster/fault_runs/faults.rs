@@ -49,13 +49,13 @@ impl Run<'_> {
             Fault::FullDisk => {
                 self.model.may_lack_audit_records = true;
                 let used = format!("$(df --output=used {host}/var/lib | tail -n 1)");
+                // The alert gets the time to begin. Meanwhile, the machine can delete old backups and so get room.
                 self.retry(&format!(
-                    "mount -o remount,size=$(({used} + 8))k {host}/var/lib"
+                    "mount -o remount,size=$(({used} + 8))k {host}/var/lib && sleep {} && \
+                     df --output=pcent {host}/var/lib | grep -E '(99|100)%'",
+                    BACKUP_INTERVAL.as_secs()
                 ))
-                .await?;
-                // The alert gets the time to begin.
-                sleep(BACKUP_INTERVAL).await;
-                Ok(())
+                .await
             }
             Fault::FailingBucket => self.command("touch bucket-fails"),
             Fault::DamagedFile(name) => self.command(&format!(

@@ -150,6 +150,11 @@ impl<'a> Run<'a> {
             self.set_up_machine(host)?;
         }
         self.retry("catena etcdctl auth status | grep true").await?;
+        // Logins are slow on a busy machine, which breaks no promise.
+        self.command(
+            "echo 'collector: {objectives: [latency: 10s]}' | \
+             catena ctl config put collector objectives.yaml -",
+        )?;
         self.command(LOAD)?;
         self.publish_version()?;
         self.create_account("keeper").await?;
