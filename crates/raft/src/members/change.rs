@@ -245,7 +245,20 @@ pub(super) async fn apply_plan(
     }
 
     let (batch_id, mut outcomes) = shared.applier.pending.register();
-    let encode = |record| Command::new(record).encode();
+    // With authentication, an anonymous record could not clear the alarms of a replaced member. Without it,
+    // old members may be unable to decode an identity.
+    let identity = if shared.applier.reader.is_auth_enabled() {
+        catena_store::Identity::Member
+    } else {
+        catena_store::Identity::Anonymous
+    };
+    let encode = |request| {
+        Command {
+            identity: identity.clone(),
+            request,
+        }
+        .encode()
+    };
     let records = Vec::from_iter(plan.records.into_iter().map(encode));
     let commands = match records.is_empty() {
         true => EncodedBatch::default(),
