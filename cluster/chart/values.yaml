@@ -2,6 +2,13 @@
 image: ""
 imagePullSecrets: []
 
+# The NAME of the store and its volumes, which cannot change later. The default is that of the release, or RELEASE-catena-store as a
+# dependency of another chart.
+fullnameOverride: ""
+
+# Leaves the user and group ids to the cluster, as OpenShift requires.
+assignedIds: false
+
 # The number of members. It can change while the store runs. 0 stops the store, and keeps its members.
 replicas: 3
 
@@ -14,18 +21,18 @@ storage:
 tls:
   enabled: true
   # A Secret with tls.crt, tls.key and ca.crt, as cert-manager creates it. The certificate needs the names
-  # *.RELEASE.NAMESPACE.svc and RELEASE-client.NAMESPACE.svc, and the usages "server auth" and "client auth".
-  # Without it, the chart creates the Secret RELEASE-tls, which is valid for 30 years.
+  # *.NAME.NAMESPACE.svc and NAME-client.NAMESPACE.svc, and the usages "server auth" and "client auth".
+  # Without it, the chart creates the Secret NAME-tls, which is valid for 30 years.
   existingSecret: ""
   clusterDomain: cluster.local
 
 auth:
   enabled: true
-  # A Secret whose key `password` is the first password of root. Without it, the chart creates the Secret RELEASE-root.
+  # A Secret whose key `password` is the first password of root. Without it, the chart creates the Secret NAME-root.
   existingSecret: ""
 
 backups:
-  # The backups need a Secret RELEASE-backups with the keys `backup-bucket` and `backup-encrypt-to`.
+  # The backups need a Secret NAME-backups with the keys `backup-bucket` and `backup-encrypt-to`.
   enabled: false
   schedule: "17 * * * *"
   keep: 168

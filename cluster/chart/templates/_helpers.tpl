@@ -1,12 +1,40 @@
+{{- /* Not empty if Helm can read the cluster. Argo CD and `helm template` cannot. */}}
+{{- define "catena.isConnected" }}{{ if lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}true{{ end }}{{ end }}
+
+{{- /* The name of the store, its volumes and most of its objects. The values cache it, because lookups are slow. */}}
+{{- define "catena.name" }}
+{{- if not .Values.resolvedName }}{{ $_ := set .Values "resolvedName" (include "catena.findName" .) }}{{ end }}
+{{- .Values.resolvedName }}
+{{- end }}
+
+{{- define "catena.findName" }}
+{{- if .Values.fullnameOverride }}
+  {{- .Values.fullnameOverride }}
+{{- else if not (contains "/charts/" .Template.BasePath) }}
+  {{- .Release.Name }}
+{{- else if not (include "catena.isConnected" .) }}
+  {{- fail (printf "set %s.fullnameOverride: to %s if the chart 0.5.0 has installed this store, and otherwise to %s-%s" .Chart.Name .Release.Name .Release.Name (lower .Chart.Name)) }}
+{{- else }}
+  {{- /* In 0.5.0, a dependency had the name of its parent's release. */}}
+  {{- $old := list (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name) (lookup "v1" "ConfigMap" .Release.Namespace .Release.Name) }}
+  {{- $owner := dig "metadata" "annotations" "catena/chart" .Chart.Name (first $old) }}
+  {{- if and (eq $owner .Chart.Name) (regexMatch "--stateful-set=|catena/founded" (toJson $old)) }}
+    {{- .Release.Name }}
+  {{- else }}
+    {{- .Release.Name }}-{{ lower .Chart.Name }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{- define "catena.scheme" }}{{ ternary "https" "http" .Values.tls.enabled }}{{ end }}
 
-{{- define "catena.domain" }}{{ .Release.Name }}.{{ .Release.Namespace }}.svc{{ end }}
+{{- define "catena.domain" }}{{ include "catena.name" . }}.{{ .Release.Namespace }}.svc{{ end }}
 
-{{- define "catena.endpoint" }}{{ include "catena.scheme" . }}://{{ .Release.Name }}-client.{{ .Release.Namespace }}.svc:2379{{ end }}
+{{- define "catena.endpoint" }}{{ include "catena.scheme" . }}://{{ include "catena.name" . }}-client.{{ .Release.Namespace }}.svc:2379{{ end }}
 
-{{- define "catena.tlsSecret" }}{{ .Values.tls.existingSecret | default (print .Release.Name "-tls") }}{{ end }}
+{{- define "catena.tlsSecret" }}{{ .Values.tls.existingSecret | default (print (include "catena.name" .) "-tls") }}{{ end }}
 
-{{- define "catena.rootSecret" }}{{ .Values.auth.existingSecret | default (print .Release.Name "-root") }}{{ end }}
+{{- define "catena.rootSecret" }}{{ .Values.auth.existingSecret | default (print (include "catena.name" .) "-root") }}{{ end }}
 
 {{- /* The flags of a member. Its init container needs the same. */}}
 {{- define "catena.flags" }}
@@ -20,8 +48,8 @@
 - --advertise-client-urls={{ $scheme }}://$(POD).{{ $domain }}:2379
 - --initial-advertise-peer-urls={{ $scheme }}://$(POD).{{ $domain }}:2380
 - --auto-heal
-- --stateful-set={{ .Release.Name }}
-- --initial-cluster-token={{ .Release.Name }}.{{ .Release.Namespace }}
+- --stateful-set={{ include "catena.name" . }}
+- --initial-cluster-token={{ include "catena.name" . }}.{{ .Release.Namespace }}
 - --auto-compaction-retention=1h
 - --auto-defrag
 - --listen-metrics-urls=http://0.0.0.0:2381
@@ -33,7 +61,7 @@
 - --peer-trusted-ca-file=/etc/catena/tls/ca.crt
 - --peer-client-cert-auth
 {{- /* The CA may also sign for others. DNS learns of a new pod too late to check its address. */}}
-- --peer-cert-allowed-hostname={{ .Release.Name }}-0.{{ $domain }}
+- --peer-cert-allowed-hostname={{ include "catena.name" . }}-0.{{ $domain }}
 - --peer-skip-client-san-verification
 {{- end }}
 {{- if .Values.auth.enabled }}
@@ -47,7 +75,13 @@
 {{- define "catena.pod" -}}
 # The variables for Services could begin with CATENA_ or ETCD_, as settings do.
 enableServiceLinks: false
-securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+securityContext:
+  runAsNonRoot: true
+  seccompProfile: {type: RuntimeDefault}
+  {{- if not .Values.assignedIds }}
+  runAsUser: 65532
+  fsGroup: 65532
+  {{- end }}
 {{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" }}
 {{- with get $.Values $key }}
 {{ $key }}: {{ toJson . }}

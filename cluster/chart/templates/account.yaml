@@ -1,23 +1,19 @@
 ---
-# The members note in its annotations that their cluster exists, and find requests for a restore there. It lasts as long as the volumes.
-apiVersion: v1
-kind: ConfigMap
-metadata: {name: '{{ .Release.Name }}', namespace: '{{ .Release.Namespace }}', annotations: {helm.sh/resource-policy: keep}}
----
+# The pods create their ConfigMap, and note there that their cluster exists. As a part of the release, Helm or Argo CD could reset it.
 apiVersion: v1
 kind: ServiceAccount
-metadata: {name: '{{ .Release.Name }}', namespace: '{{ .Release.Namespace }}'}
+metadata: {name: '{{ include "catena.name" . }}', namespace: '{{ .Release.Namespace }}'}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
-metadata: {name: '{{ .Release.Name }}', namespace: '{{ .Release.Namespace }}'}
+metadata: {name: '{{ include "catena.name" . }}', namespace: '{{ .Release.Namespace }}'}
 rules:
-  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: ['{{ .Release.Name }}'], verbs: [get]}
-  - {apiGroups: [''], resources: [configmaps], resourceNames: ['{{ .Release.Name }}'], verbs: [get, patch]}
+  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: ['{{ include "catena.name" . }}'], verbs: [get]}
+  - {apiGroups: [''], resources: [configmaps], resourceNames: ['{{ include "catena.name" . }}'], verbs: [get, create, patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
-metadata: {name: '{{ .Release.Name }}', namespace: '{{ .Release.Namespace }}'}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: '{{ .Release.Name }}'}
+metadata: {name: '{{ include "catena.name" . }}', namespace: '{{ .Release.Namespace }}'}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: '{{ include "catena.name" . }}'}
 subjects:
-  - {kind: ServiceAccount, name: '{{ .Release.Name }}', namespace: '{{ .Release.Namespace }}'}
+  - {kind: ServiceAccount, name: '{{ include "catena.name" . }}', namespace: '{{ .Release.Namespace }}'}

@@ -1,7 +1,7 @@
 {{- if .Values.backups.enabled }}
 apiVersion: batch/v1
 kind: CronJob
-metadata: {name: '{{ .Release.Name }}-backup', namespace: '{{ .Release.Namespace }}'}
+metadata: {name: '{{ include "catena.name" . }}-backup', namespace: '{{ .Release.Namespace }}'}
 spec:
   schedule: {{ toJson .Values.backups.schedule }}
   concurrencyPolicy: Forbid
@@ -41,8 +41,8 @@ spec:
                 {{- end }}
               env:
                 - {name: TMPDIR, value: /data}
-                - {name: CATENA_CTL_BUCKET, valueFrom: {secretKeyRef: {name: '{{ .Release.Name }}-backups', key: backup-bucket}}}
-                - {name: ENCRYPT_TO, valueFrom: {secretKeyRef: {name: '{{ .Release.Name }}-backups', key: backup-encrypt-to}}}
+                - {name: CATENA_CTL_BUCKET, valueFrom: {secretKeyRef: {name: '{{ include "catena.name" . }}-backups', key: backup-bucket}}}
+                - {name: ENCRYPT_TO, valueFrom: {secretKeyRef: {name: '{{ include "catena.name" . }}-backups', key: backup-encrypt-to}}}
               volumeMounts:
                 {{- include "catena.mounts" . | nindent 16 }}
 {{- end }}

@@ -1,23 +1,12 @@
-{{- if not (regexMatch "^[a-z][-a-z0-9]{0,44}$" .Release.Name) }}
-{{- fail "the name of the release must have up to 45 small letters, digits and hyphens, and begin with a letter" }}
-{{- end }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- if ne (contains "--listen-peer-urls=https:" (toJson .spec)) $.Values.tls.enabled }}
-{{- fail "tls.enabled cannot change, because the members know each other by their URLs: restore a backup in a new release" }}
-{{- end }}
-{{- if and (contains "--root-password-file" (toJson .spec)) (not $.Values.auth.enabled) }}
-{{- fail "auth.enabled cannot be turned off: authentication would stay on in the store, and the backups would lose their password" }}
-{{- end }}
-{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {name: '{{ .Release.Name }}', namespace: '{{ .Release.Namespace }}'}
+metadata: {name: '{{ include "catena.name" . }}', namespace: '{{ .Release.Namespace }}', annotations: {catena/chart: '{{ .Chart.Name }}'}}
 spec:
   replicas: {{ .Values.replicas }}
-  serviceName: '{{ .Release.Name }}'
+  serviceName: '{{ include "catena.name" . }}'
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {app.kubernetes.io/name: '{{ .Release.Name }}'}
+    matchLabels: {app.kubernetes.io/name: '{{ include "catena.name" . }}'}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
@@ -29,11 +18,11 @@ spec:
         {{- end }}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: '{{ .Release.Name }}'}
+      labels: {app.kubernetes.io/name: '{{ include "catena.name" . }}'}
       annotations: {prometheus.io/scrape: 'true', prometheus.io/port: '2381'}
     spec:
       {{- include "catena.pod" . | nindent 6 }}
-      serviceAccountName: '{{ .Release.Name }}'
+      serviceAccountName: '{{ include "catena.name" . }}'
       terminationGracePeriodSeconds: 60
       {{- with .Values.affinity }}
       affinity: {{ toJson . }}
@@ -43,10 +32,10 @@ spec:
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {app.kubernetes.io/name: '{{ .Release.Name }}'}
+            matchLabels: {app.kubernetes.io/name: '{{ include "catena.name" . }}'}
       volumes:
         - name: backups
-          secret: {secretName: '{{ .Release.Name }}-backups', optional: true}
+          secret: {secretName: '{{ include "catena.name" . }}-backups', optional: true}
         {{- if .Values.tls.enabled }}
         - name: tls
           secret: {secretName: {{ include "catena.tlsSecret" . | toJson }}}
@@ -63,7 +52,7 @@ spec:
             {{- include "catena.flags" . | nindent 12 }}
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            - {name: CATENA_CTL_BUCKET, valueFrom: {secretKeyRef: {name: '{{ .Release.Name }}-backups', key: backup-bucket, optional: true}}}
+            - {name: CATENA_CTL_BUCKET, valueFrom: {secretKeyRef: {name: '{{ include "catena.name" . }}-backups', key: backup-bucket, optional: true}}}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: backups, mountPath: /etc/catena/backups}
@@ -92,8 +81,8 @@ spec:
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata: {name: '{{ .Release.Name }}', namespace: '{{ .Release.Namespace }}'}
+metadata: {name: '{{ include "catena.name" . }}', namespace: '{{ .Release.Namespace }}'}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app.kubernetes.io/name: '{{ .Release.Name }}'}
+    matchLabels: {app.kubernetes.io/name: '{{ include "catena.name" . }}'}

@@ -6,6 +6,7 @@
 //! in both `catena` and `catena-store` ([`store_program`]).
 
 pub mod config;
+pub mod container;
 pub mod files;
 pub mod fuzzing;
 pub mod heal;
@@ -16,6 +17,7 @@ pub mod program;
 pub mod rebuild;
 pub mod remote_store;
 mod requests;
+pub mod sandbox;
 pub mod server;
 pub mod shutdown;
 pub mod snapshot;

@@ -12,7 +12,7 @@ use catena_terminal::{PROGRAM, lost_output, print, print_to_stderr};
 use clap::{Command, Subcommand};
 use clap_complete::Shell;
 
-use crate::{migrate, rebuild, server, snapshot, version};
+use crate::{migrate, rebuild, sandbox, server, snapshot, version};
 
 /// The commands that create the data directory of a member.
 #[derive(Debug, Subcommand)]
@@ -75,7 +75,7 @@ pub fn dispatch(run_other: fn(&[String]) -> Result<ExitCode>) -> ExitCode {
 }
 
 fn report(error: anyhow::Error) -> ExitCode {
-    print_to_stderr(format_args!("{PROGRAM}: {error:#}"));
+    print_to_stderr(format_args!("{PROGRAM}: {}", sandbox::explain(error)));
     ExitCode::FAILURE
 }
 

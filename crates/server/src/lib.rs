@@ -76,7 +76,7 @@ pub use connection::{MemberTls, TlsUrls, raise_descriptor_limit};
 pub use deprecated::Indoor;
 pub use member::{Member, MemberCore, StartError, StopReason, TemporaryMember};
 #[doc(hidden)]
-pub use member::{founder_ids, listen_while_waiting};
+pub use member::{founder_ids, listen_for_probes, listen_while_waiting};
 pub use member_options::MemberOptions;
 #[doc(hidden)]
 pub use migration::MIGRATION_TAG;

@@ -19,4 +19,7 @@ pub struct MemberOptions {
     pub recovery: RecoveryConfig,
     /// The audit log; `None` if it is off.
     pub audit: Option<AuditConfig>,
+    /// Whether clients wait until `Member::enable_auth` has had its effect.
+    #[doc(hidden)]
+    pub waits_for_auth: bool,
 }

@@ -99,6 +99,8 @@ pub(crate) struct Server {
     /// Counts how often the leader was considered lost; see [`Server::track_leader`].
     leader_losses: watch::Sender<u64>,
     stage: watch::Sender<StartStage>,
+    /// Whether clients must wait, because authentication is about to be enabled.
+    pub(crate) is_auth_pending: watch::Sender<bool>,
 }
 
 impl Server {
@@ -125,6 +127,7 @@ impl Server {
             stopping: CancellationToken::new(),
             leader_losses: watch::Sender::new(0),
             stage: watch::Sender::new(StartStage::Starting),
+            is_auth_pending: watch::Sender::new(options.waits_for_auth),
             config: Arc::new(config),
             options,
             runtime,

@@ -57,3 +57,56 @@ fn image_has_certificate_authorities() {
     let last_stage = file.rsplit("\nFROM ").next().unwrap();
     assert!(last_stage.contains(" ca-certificates "), "{last_stage}");
 }
+
+#[test]
+fn security_and_settings_are_not_lost_or_ignored() {
+    let dir = tempfile::tempdir().unwrap();
+    let run = |flags: &str| {
+        let args = format!("cluster kubernetes --image x {flags}");
+        let done = output(catena().args(args.split(' ')).current_dir(&dir));
+        stdout(&done) + &stderr(&done)
+    };
+
+    for (flags, settings, expected) in [
+        ("--dir open", "", "no TLS and no password"),
+        ("--dir open --secure", "", "cannot get it"),
+        (
+            "--secure --settings s",
+            "\u{feff}[settings]\r\nLanguage = 'en'",
+            "wrote",
+        ),
+        ("--settings s", "", "add --secure"),
+        ("--secure", "", "repeat --settings"),
+        ("--settings s", "settings.gateway.timeuot = '1s'", "timeuot"),
+        (
+            "--settings s",
+            "settings.member.quota-backend-bytes = 'x'",
+            "invalid",
+        ),
+        (
+            "--settings s",
+            "settings.member.data-dir = '/tmp'",
+            "manifests decide",
+        ),
+        (
+            "--settings s",
+            "settings.member.root-password-file = ''",
+            "manifests decide",
+        ),
+        (
+            "--settings s",
+            "settings.backup.dir = '/var/backups'",
+            "pod's volume",
+        ),
+        ("--settings s", "settings.order.ttl = '5s'", "does not run"),
+        (
+            "--settings s",
+            "settings.user.database = 'sqlite:u.db'",
+            "would lose",
+        ),
+    ] {
+        fs::write(dir.path().join("s"), settings).unwrap();
+        let printed = run(flags);
+        assert!(printed.contains(expected), "{flags}, {settings}: {printed}");
+    }
+}

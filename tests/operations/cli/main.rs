@@ -11,6 +11,7 @@ mod buckets;
 mod check;
 mod cluster_files;
 mod completions;
+mod containers;
 mod discovery;
 mod documents;
 mod exit_codes;
@@ -27,6 +28,7 @@ mod package;
 mod signals;
 mod snapshot;
 mod store_security;
+mod systemd;
 
 use std::{
     io::{BufRead, BufReader},

@@ -48,7 +48,8 @@ pub async fn restore_pod(source: &Source, mut member: ServerSettings) -> Result<
         .context("the member needs --stateful-set")?;
 
     // The store must be able to start while the API server is down.
-    let notes = set.annotations().await.unwrap_or_else(|error| {
+    let notes = set.for_start_of(&member.server).annotations().await;
+    let notes = notes.unwrap_or_else(|error| {
         print_to_stderr(format_args!(
             "warning: cannot find out whether a restore is requested: {error:#}"
         ));

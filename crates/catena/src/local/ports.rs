@@ -10,6 +10,7 @@ use std::{
 use anyhow::{Context, Result};
 use catena_app::module::{Module, Source, Values};
 use catena_gateway::nacos;
+use catena_member_cli::container;
 use catena_util::platform::{IS_LINUX, listen_alone};
 
 use crate::modules;
@@ -109,7 +110,7 @@ pub(crate) struct ServicePorts {
     /// The ports that the store and the services need in any case.
     planned: Vec<u16>,
     reserved: Vec<ReservedPort>,
-    /// A line for each service whose first instance has not got its preferred port.
+    /// A line for each service whose first instance is not where users may expect it.
     pub(crate) notes: Vec<String>,
 }
 
@@ -152,6 +153,9 @@ impl ServicePorts {
                     ReservedPort::select(&self.planned).context("cannot find a free port")?;
                 address.port = self.reserved.push_mut(port).number;
             }
+            if index == 0 && ["gateway", "console"].contains(&module.name()) {
+                self.notes.extend(container_note(module.name(), &address));
+            }
             values.set(&name, &address.to_string(), Source::Flag, &name);
             addresses.push(address);
         }
@@ -165,6 +169,12 @@ impl ServicePorts {
                 .map(|port| self.reserved.push(port))
                 .is_ok()
     }
+}
+
+fn container_note(service: &str, Address { host, port }: &Address) -> Option<String> {
+    (container::is_inside() && host == "127.0.0.1").then(|| {
+        format!("only this container reaches the {service}: add --{service}-listen :{port}, and --auth or --insecure")
+    })
 }
 
 /// Whether a service may get another port than that in its settings.

@@ -9,7 +9,11 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use catena_app::{Health, module::variables};
+use catena_app::{
+    Health,
+    module::{Values, variables},
+};
+use catena_member_cli::{container, sandbox};
 use catena_telemetry::log::{self, Format, LevelControl};
 use tokio::time::timeout;
 
@@ -54,6 +58,14 @@ pub(crate) fn main(options: &RunOptions) -> Result<ExitCode> {
         StoreSettings::Remote(_) => log::init(&settings.log)?,
     };
 
+    if let StoreSettings::Embedded(member) = &settings.store
+        && !StopRequests::is_supervised()
+    {
+        container::check_member_of_services(member)?;
+        container::warn_about_settings(member);
+    }
+    warn_about_paths(&settings.values);
+
     // `catena up` finds the last error of a process in JSON or in plain text.
     let is_plain = std::io::stderr().is_terminal()
         || (StopRequests::is_supervised() && matches!(settings.log.format, Format::Console));
@@ -61,10 +73,24 @@ pub(crate) fn main(options: &RunOptions) -> Result<ExitCode> {
     match ended {
         Err(error) if !is_plain => {
             let causes: Vec<String> = error.chain().skip(1).map(ToString::to_string).collect();
-            tracing::error!(error = causes.join(": "), "{error}");
+            tracing::error!(error = sandbox::explain(causes.join(": ")), "{error}");
             Ok(ExitCode::FAILURE)
         }
         ended => ended,
+    }
+}
+
+fn warn_about_paths(values: &Values) {
+    for setting in values.iter() {
+        for text in catena_text::list(&setting.text) {
+            let (path, is_written) = match (setting.key.value, text.strip_prefix("sqlite:")) {
+                (_, Some(path)) => (path, true),
+                ("DIR", None) => (text, true),
+                ("FOLDERS", None) => (text, false),
+                _ => continue,
+            };
+            sandbox::warn_about_path(&setting.name, path.as_ref(), is_written);
+        }
     }
 }
 
@@ -105,7 +131,10 @@ pub(crate) async fn serve(
     // Otherwise it would report a member that has stopped as a lost majority.
     drop(store_watcher);
     tracing::info!("shutting down");
-    notify::send_state(notify::STOPPING);
+    // A member that has stopped by itself may heal under this process id, and systemd would kill it.
+    if let StopCause::Requested(_) = cause {
+        notify::send_state(notify::STOPPING);
+    }
 
     let mut shutdown = pin!(services.shut_down());
     loop {

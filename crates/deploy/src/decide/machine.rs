@@ -15,11 +15,20 @@ use crate::model::{
 pub(crate) const SERVICES: &str = "services";
 pub(crate) const TOKEN: &str = "member.initial-cluster-token";
 
-pub(crate) const UNIT: &str = include_str!("catena-member.service");
+const UNIT: &str = include_str!("catena-member.service");
+
+/// `cluster/catena.service` has the same lines.
+const SANDBOX: &str = include_str!("sandbox.conf");
 
 /// The connections of each service, and of the queue, to the database server. With five of them
 /// on each of three machines, PostgreSQL's default limit of 100 leaves room for people.
 const POOL_SIZE: usize = 5;
+
+/// The systemd unit. The programs that the scaler starts would inherit the sandbox, so their machine has none.
+pub(crate) fn unit_file(settings: &Settings) -> String {
+    let starts_programs = settings.text("scaler.commands").is_some();
+    UNIT.replace("@SANDBOX@\n", if starts_programs { "" } else { SANDBOX })
+}
 
 /// The text of the settings file.
 pub(crate) fn settings_file(host: &Host, settings: &Settings) -> String {
@@ -128,7 +137,7 @@ pub(crate) fn connections_max(catalog: &Catalog) -> usize {
     (catalog.chain().len() + 2) * POOL_SIZE
 }
 
-fn with_pool_size(url: &str) -> String {
+pub(crate) fn with_pool_size(url: &str) -> String {
     if url.contains("pool_max_conns=") {
         return url.to_owned();
     }

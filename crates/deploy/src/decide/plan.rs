@@ -9,7 +9,7 @@ use crate::model::{
     description::{Description, from_toml},
     holder::{Holder, Keyholder},
     host::Host,
-    layout::{Files, MEMBER_UNIT, SETTINGS_FILE, machine_folder},
+    layout::{Files, MEMBER_UNIT, SETTINGS_FILE, UNIT_FILE, machine_folder},
     settings::Settings,
 };
 
@@ -96,6 +96,7 @@ impl Plan {
             let mut files = shared.clone();
             let text = machine::settings_file(host, &settings);
             files.insert(SETTINGS_FILE.to_owned(), text);
+            files.insert(UNIT_FILE.to_owned(), machine::unit_file(&settings));
             folders.push(Folder {
                 path: machine_folder(root, host),
                 host: host.clone(),

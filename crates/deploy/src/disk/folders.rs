@@ -17,10 +17,7 @@ use super::{
     generated, issued_keys, renewals, variables,
 };
 use crate::{
-    decide::{
-        machine::UNIT,
-        plan::{Folder, Plan},
-    },
+    decide::plan::{Folder, Plan},
     model::{
         binary::Binary,
         description::Description,
@@ -84,12 +81,10 @@ pub(crate) fn checked_plan(
 
 /// The files that are the same on all machines.
 fn shared_files(directory: &Directory) -> Result<Files> {
-    let mut files = Files::from([
-        (AUTH_FILE.to_owned(), directory.read(AUTH_FILE)?),
-        (UNIT_FILE.to_owned(), UNIT.to_owned()),
-    ]);
+    let mut files = Files::from([(AUTH_FILE.to_owned(), directory.read(AUTH_FILE)?)]);
     let member = Holder::Member(String::new());
     let own = [
+        UNIT_FILE,
         SETTINGS_FILE,
         CA,
         RENEWALS_FILE,

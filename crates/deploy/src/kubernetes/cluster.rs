@@ -7,8 +7,14 @@ use catena_registry::config::Format;
 use catena_scaler::{Policies, Policy};
 use serde::Deserialize;
 
-use super::options::{Options, ValueError, dns_label};
-use crate::{decide::process::placement, model::binary::Binary};
+use super::{
+    options::{Options, ValueError, dns_label},
+    settings::OwnSettings,
+};
+use crate::{
+    decide::{machine::SERVICES, process::placement},
+    model::binary::Binary,
+};
 
 const REQUIRED_SERVICES: [&str; 3] = ["collector", "backup", "scaler"];
 
@@ -16,6 +22,7 @@ pub(super) struct Cluster<'a> {
     pub(super) options: &'a Options,
     pub(super) binary: &'a Binary,
     pub(super) services: Vec<&'static dyn Module>,
+    pub(super) settings: OwnSettings,
     pub(super) policies: Policies,
     /// The text of the policies, which the scaler's pods publish when they start.
     pub(super) scaling_document: String,
@@ -28,6 +35,10 @@ pub(super) enum ClusterError {
         name: String,
         known: Vec<&'static str>,
     },
+    #[error("the settings have a table for {0}, which does not run: add it to --services")]
+    UnusedSettings(&'static str),
+    #[error("{0}.database: a pod would lose a SQLite file, so use a database server")]
+    FileWithoutVolume(&'static str),
     #[error(transparent)]
     Document(#[from] catena_registry::config::Error),
     #[error("{0}")]
@@ -62,22 +73,55 @@ struct Table {
 
 impl<'a> Cluster<'a> {
     /// A cluster without scaling policies.
-    pub(super) fn new(options: &'a Options, binary: &'a Binary) -> Result<Self, ClusterError> {
+    pub(super) fn new(
+        options: &'a Options,
+        binary: &'a Binary,
+        settings: OwnSettings,
+    ) -> Result<Self, ClusterError> {
         let catalog = &binary.catalog;
         let known = catalog
             .select(|module| module.is_local() || REQUIRED_SERVICES.contains(&module.name()));
         let known: Vec<&str> = known.iter().map(|module| module.name()).collect();
 
+        let selected = match settings.text(SERVICES) {
+            Some(text) => catena_text::list(&text).map(str::to_owned).collect(),
+            None => options.services.clone(),
+        };
         let mut names = REQUIRED_SERVICES.map(str::to_owned).to_vec();
-        for name in options.services.iter().cloned() {
+        if settings.database.is_some() {
+            names.extend(
+                catalog
+                    .chain()
+                    .iter()
+                    .map(|module| module.name().to_owned()),
+            );
+        }
+        for name in selected {
             if !known.contains(&name.as_str()) {
                 return Err(ClusterError::UnknownService { name, known });
             }
             names.push(name);
         }
 
+        for module in catalog.modules {
+            let name = module.name();
+            if settings.has_table(name) && !names.iter().any(|selected| selected == name) {
+                return Err(ClusterError::UnusedSettings(name));
+            }
+
+            let database = settings
+                .values
+                .get(&format!("{name}.database"))
+                .and_then(toml::Value::as_str);
+            let is_file = database.is_some_and(|url| url.is_empty() || url.contains("sqlite:"));
+            if is_file && placement(*module) != Some(Placement::Volume) {
+                return Err(ClusterError::FileWithoutVolume(name));
+            }
+        }
+
         Ok(Self {
             options,
+            settings,
             binary,
             services: catalog.named(&names),
             policies: Policies::default(),

@@ -10,7 +10,9 @@ mod manifest;
 mod metrics_api;
 mod options;
 mod secrets;
+mod security;
 mod services;
+mod settings;
 mod store;
 #[cfg(test)]
 mod tests;

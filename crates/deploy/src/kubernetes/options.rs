@@ -15,6 +15,15 @@ pub struct Options {
     /// Image with the catena program, as cluster/Dockerfile builds it
     #[arg(long, value_name = "IMAGE", value_parser = image)]
     pub(super) image: String,
+    /// Give the store TLS and a password; this cannot change later
+    #[arg(long)]
+    pub(super) secure: bool,
+    /// File with `settings` and `database`, as in cluster.toml; the pods also get the folder `files` beside it
+    #[arg(long, value_name = "FILE")]
+    pub(super) settings: Option<PathBuf>,
+    /// Leave the user and group ids of the pods to the cluster, as OpenShift requires
+    #[arg(long)]
+    pub(super) assigned_ids: bool,
     /// Built-in services, separated by commas; the collector, backups and the scaler are always included
     #[arg(
         long,

@@ -7,21 +7,26 @@ use catena_tls::issue::self_signed;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::manifest::{Manifest, SEPARATOR};
+use super::{
+    manifest::{Manifest, SEPARATOR},
+    options::Options,
+    security,
+};
 use crate::disk::authority::validity;
 
 /// The Secret with the key that signs tokens.
 pub(super) const AUTH_SECRET: &str = "catena-auth";
 
 /// Generates new keys.
-pub(super) fn manifest(namespace: &str) -> Result<Manifest> {
+pub(super) fn manifest(options: &Options) -> Result<Manifest> {
+    let namespace = &options.namespace;
     let auth = AuthSettings::template("catena").map_err(anyhow::Error::msg)?;
 
     // The API server trusts exactly this certificate, so there is no authority and no expiry to manage.
     let hosts = vec![format!("{SCALER}.{namespace}.svc")];
     let (certificate, key) = self_signed("Catena", hosts, &validity(1000 * 365))?;
 
-    let objects = vec![
+    let mut objects = vec![
         json!({
             "apiVersion": "v1",
             "kind": "Namespace",
@@ -44,6 +49,10 @@ pub(super) fn manifest(namespace: &str) -> Result<Manifest> {
             "stringData": {"tls.crt": certificate, "tls.key": key},
         }),
     ];
+    if options.secure {
+        objects.extend(security::secrets(namespace)?);
+    }
+
     Ok(Manifest {
         comment: title(namespace),
         objects,

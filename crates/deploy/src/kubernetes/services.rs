@@ -9,10 +9,14 @@ use super::{
     manifest::Manifest,
     options::Options,
     secrets::AUTH_SECRET,
+    settings::OwnSettings,
     store,
-    workload::{DATA_DIR, Secret, Workload, config_mount, container},
+    workload::{DATA_DIR, Secret, Workload, ca_source, config_mount, container, secret_source},
 };
-use crate::decide::process::{Address, Instance, placement, server_settings};
+use crate::{
+    decide::process::{Address, Instance, placement, server_settings},
+    model::settings::port_of,
+};
 
 /// The port of every service in its pod.
 pub(super) const PORT: u16 = 8080;
@@ -47,7 +51,8 @@ pub(super) fn workload(cluster: &Cluster<'_>, module: &dyn Module) -> Workload {
         replicas: Some(2),
         cores: 0.1,
         args: vec!["run".to_owned(), module.name().to_owned()],
-        ports: &[PORT],
+        ports: vec![PORT],
+        probe_port: PORT,
         liveness_path: "/healthz",
         ..Workload::default()
     };
@@ -61,7 +66,7 @@ pub(super) fn workload(cluster: &Cluster<'_>, module: &dyn Module) -> Workload {
         workload.storage = Some("1Gi");
     }
 
-    workload.set("endpoints", &store::endpoints(options));
+    connect(&mut workload, cluster);
     workload.mount("auth", secret_source(AUTH_SECRET));
     workload.set("auth", "/etc/catena/auth/auth.yaml");
 
@@ -81,13 +86,24 @@ pub(super) fn workload(cluster: &Cluster<'_>, module: &dyn Module) -> Workload {
 
     match module.name() {
         "gateway" => complete_gateway(&mut workload, cluster),
-        "console" => complete_console(&mut workload, options),
+        "console" => complete_console(&mut workload, cluster),
         "collector" => complete_collector(&mut workload, options),
         "backup" => complete_backup(&mut workload),
         "scaler" => complete_scaler(&mut workload, cluster),
         _ => {}
     }
+
+    let own = cluster.settings.of_service(module, &cluster.binary.catalog);
+    cluster.settings.apply_to_service(&mut workload, own);
     workload
+}
+
+/// With a password, the endpoints are in a variable, which the list of processes does not show.
+fn connect(workload: &mut Workload, cluster: &Cluster<'_>) {
+    store::connect(workload, cluster);
+    if !cluster.options.secure {
+        workload.set("endpoints", &store::endpoints(cluster.options));
+    }
 }
 
 fn apply_policy(workload: &mut Workload, policy: &Policy) {
@@ -100,7 +116,16 @@ fn apply_policy(workload: &mut Workload, policy: &Policy) {
 }
 
 fn complete_gateway(workload: &mut Workload, cluster: &Cluster<'_>) {
-    workload.set(Offer::SETTING, &Offer::text_for(&cluster.services));
+    let own = &cluster.settings;
+    if !own.offers_all_services {
+        workload.set(Offer::SETTING, &Offer::text_for(&cluster.services));
+    }
+    workload.ports.extend(further_ports(own));
+    workload.uses_tls = has_own_certificate(own);
+    workload.has_tcp_probes = own
+        .text("gateway.tls-client-ca")
+        .or(own.text("gateway.acme"))
+        .is_some();
     put_behind_ingress(workload, cluster.options);
 
     if let Some(secret) = &cluster.options.gateway_tls_secret {
@@ -111,17 +136,38 @@ fn complete_gateway(workload: &mut Workload, cluster: &Cluster<'_>) {
     }
 }
 
-fn complete_console(workload: &mut Workload, options: &Options) {
+fn has_own_certificate(own: &OwnSettings) -> bool {
+    own.text("gateway.tls-cert")
+        .or(own.text("gateway.acme"))
+        .is_some()
+}
+
+/// The ports of the gateway for redirects and for Nacos, whose gRPC is 1000 ports above its HTTP.
+fn further_ports(own: &OwnSettings) -> Vec<u16> {
+    let port = |name| port_of(&own.text(name)?);
+    let redirect = port("gateway.redirect-listen").or(own.text("gateway.acme").map(|_| 80));
+    let nacos = port("gateway.nacos-listen").or(own.is_on("nacos").then_some(8848));
+
+    let ports = [
+        redirect,
+        nacos,
+        nacos.and_then(|port| port.checked_add(1000)),
+        own.is_on("gateway.nacos").then_some(PORT + 1000),
+    ];
+    ports.into_iter().flatten().collect()
+}
+
+fn complete_console(workload: &mut Workload, cluster: &Cluster<'_>) {
+    let options = cluster.options;
     put_behind_ingress(workload, options);
     let Some(secret) = &options.gateway_tls_secret else {
-        workload.set("console.gateway", &format!("http://gateway:{PORT}"));
+        // Only the user knows the names in such a certificate.
+        if !has_own_certificate(&cluster.settings) {
+            workload.set("console.gateway", &format!("http://gateway:{PORT}"));
+        }
         return;
     };
-
-    // The console does not get the gateway's key.
-    let mut source = secret_source(secret);
-    source["secret"]["items"] = json!([{"key": "ca.crt", "path": "ca.crt"}]);
-    workload.mount("ca", source);
+    workload.mount("ca", ca_source(secret));
 
     let url = format!("https://gateway.{}.svc:{PORT}", options.namespace);
     workload.set("console.gateway", &url);
@@ -160,37 +206,33 @@ fn complete_scaler(workload: &mut Workload, cluster: &Cluster<'_>) {
         "scaling",
         json!({"configMap": {"name": SCALING_CONFIG_MAP}}),
     );
-    workload.init_containers = vec![publish_container(cluster.options)];
+    workload.init_containers = vec![publish_container(cluster)];
 
     // Another document replaces the pods, which publish it.
-    let mut checksum = flate2::Crc::new();
-    checksum.update(cluster.scaling_document.as_bytes());
-    workload.annotations.insert(
-        "catena/scaling-checksum".to_owned(),
-        format!("{:08x}", checksum.sum()).into(),
-    );
+    workload.restart_on_change("scaling", &cluster.scaling_document);
 }
 
-fn publish_container(options: &Options) -> Value {
-    let endpoints = format!("--endpoints={}", store::endpoints(options));
-    let command = [
+fn publish_container(cluster: &Cluster<'_>) -> Value {
+    let mut client = Workload::default();
+    connect(&mut client, cluster);
+    client.mounts.push(config_mount("scaling"));
+
+    let mut command = vec![
         "ctl",
         "config",
         "put",
         "scaler",
         "scaling.yaml",
         "/etc/catena/scaling/scaling.yaml",
-        &endpoints,
     ];
-    let mounts = [config_mount("scaling")];
-    container("publish", &options.image, &command, &mounts)
+    command.extend(client.args.iter().map(String::as_str));
+
+    let mut publish = container("publish", &cluster.options.image, &command, &client.mounts);
+    publish["env"] = json!(client.variables);
+    publish
 }
 
 fn put_behind_ingress(workload: &mut Workload, options: &Options) {
     workload.set("trusted-proxies", &options.trusted_proxies);
     workload.is_behind_ingress = true;
-}
-
-fn secret_source(name: &str) -> Value {
-    json!({"secret": {"secretName": name}})
 }

@@ -6,6 +6,7 @@ use super::{
     cluster::Cluster,
     manifest::Manifest,
     options::Options,
+    security, settings,
     workload::{Secret, Workload, config_mount, container, data_mount, pod_variable},
 };
 use crate::{
@@ -13,16 +14,27 @@ use crate::{
     model::host::{CLIENT_PORT, PEER_PORT},
 };
 
-const STORE: &str = "catena-store";
+pub(super) const STORE: &str = "catena-store";
+
+/// It has no TLS, and also answers the probes while a member waits for its data.
+const METRICS_PORT: u16 = 2381;
 
 const COMMENT: &str = "\
-The store has no passwords, so only pods of this namespace may reach it.
-The members note in the annotations of the ConfigMap that their cluster exists, and find requests
-for a restore there. The ConfigMap lasts as long as the volumes.";
+The store. Its pods create a ConfigMap with its name, and note there that their cluster exists.";
 
 pub(super) fn manifest(cluster: &Cluster<'_>) -> Manifest {
     let namespace = &cluster.options.namespace;
     let workload = workload(cluster);
+
+    // Without a password, only the pods of this namespace may reach the store.
+    let ingress = if cluster.options.secure {
+        json!([
+            {"ports": [{"port": CLIENT_PORT}, {"port": METRICS_PORT}]},
+            {"from": [{"podSelector": {"matchLabels": workload.labels()}}]},
+        ])
+    } else {
+        json!([{"from": [{"podSelector": {}}]}])
+    };
 
     let mut objects = vec![json!({
         "apiVersion": "networking.k8s.io/v1",
@@ -30,7 +42,7 @@ pub(super) fn manifest(cluster: &Cluster<'_>) -> Manifest {
         "metadata": {"name": STORE, "namespace": namespace},
         "spec": {
             "podSelector": {"matchLabels": workload.labels()},
-            "ingress": [{"from": [{"podSelector": {}}]}],
+            "ingress": ingress,
         },
     })];
     objects.extend(account(STORE, namespace));
@@ -42,11 +54,27 @@ pub(super) fn manifest(cluster: &Cluster<'_>) -> Manifest {
     }
 }
 
+/// Tells the commands in a pod how to reach the store.
+pub(super) fn connect(workload: &mut Workload, cluster: &Cluster<'_>) {
+    if cluster.options.secure {
+        security::add_credentials(workload);
+        workload.export("CATENA_ENDPOINTS", &endpoints(cluster.options));
+    }
+    if let Some(namespace) = cluster.settings.text("namespace") {
+        workload.export("CATENA_NAMESPACE", &namespace);
+    }
+}
+
 /// The client URLs of the members, separated by commas.
 pub(super) fn endpoints(options: &Options) -> String {
+    let start = if options.secure {
+        security::LOGIN
+    } else {
+        "http://"
+    };
     let url = |number| {
         let host = host_name(&format!("{STORE}-{number}"), &options.namespace);
-        format!("http://{host}:{CLIENT_PORT}")
+        format!("{start}{host}:{CLIENT_PORT}")
     };
     let urls: Vec<String> = (0..options.members).map(url).collect();
     urls.join(",")
@@ -59,11 +87,16 @@ pub(super) fn allows_members(manifest: &str, members: u8) -> bool {
     manifest.contains("--stateful-set=") || manifest.lines().any(|line| line == replicas)
 }
 
-fn host_name(pod: &str, namespace: &str) -> String {
+/// Whether the store in an earlier manifest has TLS.
+pub(super) fn is_secure(manifest: &str) -> bool {
+    manifest.contains("--listen-peer-urls=https:")
+}
+
+pub(super) fn host_name(pod: &str, namespace: &str) -> String {
     format!("{pod}.{STORE}.{namespace}.svc")
 }
 
-fn workload(cluster: &Cluster<'_>) -> Workload {
+pub(super) fn workload(cluster: &Cluster<'_>) -> Workload {
     let namespace = &cluster.options.namespace;
     let mut workload = Workload {
         name: STORE,
@@ -72,7 +105,8 @@ fn workload(cluster: &Cluster<'_>) -> Workload {
         cores: 0.25,
         args: vec!["server".to_owned()],
         has_account: true,
-        ports: &[CLIENT_PORT, PEER_PORT],
+        ports: vec![CLIENT_PORT, PEER_PORT],
+        probe_port: METRICS_PORT,
         liveness_path: "/livez",
         ..Workload::default()
     };
@@ -85,7 +119,11 @@ fn workload(cluster: &Cluster<'_>) -> Workload {
         name: "$(POD)",
         data_dir: Some("/data/store"),
         audit_log_dir: "/data/audit",
-        scheme: "http",
+        scheme: if cluster.options.secure {
+            "https"
+        } else {
+            "http"
+        },
         client: address(CLIENT_PORT),
         peer: address(PEER_PORT),
     };
@@ -96,7 +134,14 @@ fn workload(cluster: &Cluster<'_>) -> Workload {
         format!("--initial-cluster-token={STORE}.{namespace}"),
         "--auto-compaction-retention=1h".to_owned(),
         "--auto-defrag".to_owned(),
+        format!("--listen-metrics-urls=http://0.0.0.0:{METRICS_PORT}"),
     ]);
+
+    if cluster.options.secure {
+        security::protect_member(&mut workload, namespace);
+    }
+    connect(&mut workload, cluster);
+    cluster.settings.apply_to_members(&mut workload);
 
     add_restore_container(&mut workload, cluster);
     workload
@@ -106,12 +151,22 @@ fn workload(cluster: &Cluster<'_>) -> Workload {
 fn add_restore_container(workload: &mut Workload, cluster: &Cluster<'_>) {
     let identity = "--identity=/etc/catena/backups/identity";
     let command = ["backup", "restore-pod", identity, "--"];
-    let mounts = [data_mount(), config_mount("backups")];
+    let mut mounts = vec![data_mount(), config_mount("backups")];
+    mounts.extend(workload.working_dir.map(|_| config_mount("settings")));
     let bucket = Secret::BACKUPS.variable(cluster.binary.variables.bucket, "backup-bucket");
 
     let mut restore = container("restore", &cluster.options.image, &command, &mounts);
     restore["args"] = json!(workload.args[1..]);
     restore["env"] = json!([pod_variable(), bucket]);
+
+    if let Some(dir) = workload.working_dir {
+        restore["workingDir"] = json!(dir);
+    }
+    if let Some(bucket) = cluster.settings.text("backup.bucket") {
+        workload.files.insert("backup-bucket".to_owned(), bucket);
+        restore["env"][1]["valueFrom"]["secretKeyRef"]["name"] =
+            json!(settings::secret_name(workload));
+    }
 
     workload.init_containers.push(restore);
     workload.volumes.push(json!({
@@ -120,8 +175,8 @@ fn add_restore_container(workload: &mut Workload, cluster: &Cluster<'_>) {
     }));
 }
 
-/// The ConfigMap of the members, and their rights to change it and to read the number of replicas.
-pub(super) fn account(name: &str, namespace: &str) -> [Value; 4] {
+/// The rights of the members to keep their ConfigMap, and to read the number of replicas.
+pub(super) fn account(name: &str, namespace: &str) -> [Value; 3] {
     let metadata = json!({"name": name, "namespace": namespace});
     let rule = |group: &str, resource: &str, verbs: &[&str]| {
         json!({
@@ -132,11 +187,7 @@ pub(super) fn account(name: &str, namespace: &str) -> [Value; 4] {
         })
     };
 
-    let mut config_map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
-    config_map["metadata"]["annotations"] = json!({"helm.sh/resource-policy": "keep"});
-
     [
-        config_map,
         json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}),
         json!({
             "apiVersion": "rbac.authorization.k8s.io/v1",
@@ -144,7 +195,7 @@ pub(super) fn account(name: &str, namespace: &str) -> [Value; 4] {
             "metadata": metadata,
             "rules": [
                 rule("apps", "statefulsets/scale", &["get"]),
-                rule("", "configmaps", &["get", "patch"]),
+                rule("", "configmaps", &["get", "create", "patch"]),
             ],
         }),
         json!({

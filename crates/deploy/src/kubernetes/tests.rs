@@ -7,7 +7,9 @@ use super::{
     Options,
     cluster::{Cluster, ClusterError},
     manifest::Manifest,
-    metrics_api, services, store,
+    metrics_api, services,
+    settings::OwnSettings,
+    store,
     workload::Workload,
 };
 use crate::tests::fixtures::{ACCEPTED, BINARY, assert_outcome};
@@ -17,6 +19,9 @@ fn options() -> Options {
         image: "catena:1".to_owned(),
         services: ["gateway", "notes", "ledger"].map(str::to_owned).to_vec(),
         scaling: None,
+        secure: false,
+        settings: None,
+        assigned_ids: false,
         namespace: "test".to_owned(),
         members: 5,
         trusted_proxies: "none".to_owned(),
@@ -26,7 +31,7 @@ fn options() -> Options {
 }
 
 fn cluster<'a>(options: &'a Options, policies: &str) -> Result<Cluster<'a>, ClusterError> {
-    let mut cluster = Cluster::new(options, &BINARY)?;
+    let mut cluster = Cluster::new(options, &BINARY, OwnSettings::default())?;
     cluster.set_scaling_document(&format!("scaler: {{policies: {{{policies}}}}}"))?;
     Ok(cluster)
 }
@@ -44,7 +49,10 @@ fn parse(yaml: &str) -> Vec<Value> {
 #[test]
 fn store_has_the_account_of_the_chart() {
     let chart = include_str!("../../../../cluster/chart/templates/account.yaml");
-    let account = store::account("{{ .Release.Name }}", "{{ .Release.Namespace }}");
+    let account = store::account(
+        r#"{{ include "catena.name" . }}"#,
+        "{{ .Release.Namespace }}",
+    );
     assert_eq!(parse(chart), account);
 }
 
@@ -130,4 +138,33 @@ fn store_of_an_early_release_keeps_its_number_of_members() {
     ] {
         assert_eq!(store::allows_members(text, members), expected, "{text}");
     }
+}
+
+#[test]
+fn settings_replace_flags_and_reach_only_their_pods() {
+    let text = "[settings]\ntrusted-proxies = '10.0.0.0/8'\nnacos = true\n\
+        [settings.collector]\nwebhook = 'https://chat.example/token'\n\
+        [settings.member]\nauto-compaction-retention = '5h'\nauto-defrag = ''";
+    let options = options();
+    let settings = OwnSettings::parse(text, Default::default()).unwrap();
+    let cluster = Cluster::new(&options, &BINARY, settings).unwrap();
+
+    let public = services::manifest(&cluster).to_yaml().unwrap();
+    for absent in [
+        "chat.example",
+        "--trusted-proxies",
+        "CATENA_COLLECTOR_WEBHOOK",
+    ] {
+        assert!(!public.contains(absent), "{absent}");
+    }
+    for service in ["gateway", "collector"] {
+        let file = &workload(&cluster, service).files["catena.toml"];
+        assert!(file.contains("10.0.0.0/8"), "{file}");
+        assert_eq!(file.contains("chat.example"), service == "collector");
+    }
+    assert_eq!(workload(&cluster, "gateway").ports, [8080, 8848, 9848]);
+
+    let mut flags = store::workload(&cluster).args;
+    flags.retain(|flag| flag.starts_with("--auto-"));
+    assert_eq!(flags, ["--auto-heal", "--auto-compaction-retention=5h"]);
 }

@@ -3,9 +3,11 @@
 use serde_json::{Value, json};
 
 use super::{manifest::quantity, options::Options};
-use crate::decide::process::SettingList;
+use crate::{decide::process::SettingList, model::layout::Files};
 
 const PROGRAM: &str = "/usr/local/bin/catena";
+
+const USER_ID: u32 = 65532;
 
 /// Where a pod of a StatefulSet has its own volume.
 pub(super) const DATA_DIR: &str = "/data";
@@ -22,6 +24,9 @@ pub(super) struct Workload {
 
     pub(super) args: Vec<String>,
     pub(super) variables: Vec<Value>,
+    /// The contents of its Secret with settings.
+    pub(super) files: Files,
+    pub(super) working_dir: Option<&'static str>,
     pub(super) volumes: Vec<Value>,
     pub(super) mounts: Vec<Value>,
     pub(super) init_containers: Vec<Value>,
@@ -29,9 +34,13 @@ pub(super) struct Workload {
     /// Whether it uses the service account with its name.
     pub(super) has_account: bool,
 
-    /// The probes use the first port.
-    pub(super) ports: &'static [u16],
+    /// The ports of its Service.
+    pub(super) ports: Vec<u16>,
+    pub(super) probe_port: u16,
+    /// Whether the port of the probes has TLS.
     pub(super) uses_tls: bool,
+    /// Whether the kubelet cannot complete a handshake there, so that the probes only connect.
+    pub(super) has_tcp_probes: bool,
     pub(super) liveness_path: &'static str,
     /// Whether its Service also has the pods that are not ready.
     pub(super) serves_when_not_ready: bool,
@@ -52,9 +61,37 @@ impl Workload {
 
     /// Takes a setting from a Secret, whose key is the name of the flag.
     pub(super) fn set_from(&mut self, setting: &str, secret: &Secret) {
-        let key = flag_name(setting);
-        let variable = format!("CATENA_{}", key.to_uppercase().replace('-', "_"));
-        self.variables.push(secret.variable(&variable, &key));
+        self.variables
+            .push(secret.variable(&variable_name(setting), &flag_name(setting)));
+    }
+
+    /// Removes the flag and the variable of a setting.
+    pub(super) fn unset(&mut self, setting: &str) {
+        let flag = format!("--{}", flag_name(setting));
+        self.args
+            .retain(|argument| argument.split('=').next() != Some(&flag));
+        self.variables
+            .retain(|variable| variable["name"] != variable_name(setting));
+    }
+
+    pub(super) fn export(&mut self, name: &str, value: &str) {
+        self.variables.push(json!({"name": name, "value": value}));
+    }
+
+    /// Adds an annotation, so that Kubernetes replaces the pods when the text changes.
+    pub(super) fn restart_on_change(&mut self, name: &str, text: &str) {
+        let mut checksum = flate2::Crc::new();
+        checksum.update(text.as_bytes());
+        self.annotations.insert(
+            format!("catena/{name}-checksum"),
+            format!("{:08x}", checksum.sum()).into(),
+        );
+    }
+
+    /// Mounts an empty folder at [`DATA_DIR`], which ends with the pod.
+    pub(super) fn add_scratch_volume(&mut self) {
+        self.volumes.push(json!({"name": "data", "emptyDir": {}}));
+        self.mounts.push(data_mount());
     }
 
     /// Mounts a volume at `/etc/catena/NAME`.
@@ -81,7 +118,7 @@ impl Workload {
         spec["selector"] = selector.clone();
         spec["template"] = json!({
             "metadata": {"labels": self.labels(), "annotations": self.annotations},
-            "spec": self.pod_spec(&options.image),
+            "spec": self.pod_spec(options),
         });
 
         [
@@ -107,7 +144,7 @@ impl Workload {
 
     fn service_spec(&self) -> Value {
         let port = |port: &u16| {
-            if self.uses_tls {
+            if self.uses_tls && *port == self.probe_port {
                 // Some Ingress controllers learn from this that they must connect with TLS.
                 json!({"name": format!("https-{port}"), "port": port, "appProtocol": "https"})
             } else {
@@ -142,15 +179,23 @@ impl Workload {
         })
     }
 
-    fn pod_spec(&self, image: &str) -> Value {
+    fn resources(&self) -> Value {
+        json!({"requests": {"cpu": quantity(self.cores), "memory": "128Mi"}})
+    }
+
+    fn pod_spec(&self, options: &Options) -> Value {
+        // A ResourceQuota demands requests of all containers.
+        let mut init_containers = self.init_containers.clone();
+        for container in &mut init_containers {
+            container["resources"] = self.resources();
+        }
+
         let mut spec = json!({
             // The variables for Services would begin with CATENA_, as settings do.
             "enableServiceLinks": false,
             "terminationGracePeriodSeconds": 60,
             "securityContext": {
                 "runAsNonRoot": true,
-                "runAsUser": 65532,
-                "fsGroup": 65532,
                 "seccompProfile": {"type": "RuntimeDefault"},
             },
             "topologySpreadConstraints": [{
@@ -160,9 +205,14 @@ impl Workload {
                 "labelSelector": {"matchLabels": self.labels()},
             }],
             "volumes": self.volumes,
-            "initContainers": self.init_containers,
-            "containers": [self.main_container(image)],
+            "initContainers": init_containers,
+            "containers": [self.main_container(&options.image)],
         });
+
+        if !options.assigned_ids {
+            spec["securityContext"]["runAsUser"] = json!(USER_ID);
+            spec["securityContext"]["fsGroup"] = json!(USER_ID);
+        }
 
         if self.has_account {
             spec["serviceAccountName"] = json!(self.name);
@@ -183,7 +233,10 @@ impl Workload {
         let mut main = container("catena", image, &[], &mounts);
         main["args"] = json!(self.args);
         main["env"] = json!(variables);
-        main["resources"] = json!({"requests": {"cpu": quantity(self.cores), "memory": "128Mi"}});
+        main["resources"] = self.resources();
+        if let Some(dir) = self.working_dir {
+            main["workingDir"] = json!(dir);
+        }
 
         // An Ingress controller needs some seconds to learn that a pod stops, and sends it requests
         // meanwhile.
@@ -202,13 +255,17 @@ impl Workload {
 
     fn probe(&self, path: &str, mut fields: Value) -> Value {
         let scheme = if self.uses_tls { "HTTPS" } else { "HTTP" };
-        fields["httpGet"] = json!({"path": path, "port": self.ports[0], "scheme": scheme});
+        if self.has_tcp_probes {
+            fields["tcpSocket"] = json!({"port": self.probe_port});
+        } else {
+            fields["httpGet"] = json!({"path": path, "port": self.probe_port, "scheme": scheme});
+        }
         fields["timeoutSeconds"] = json!(5);
         fields
     }
 }
 
-/// A Secret with settings, which the user creates.
+/// A Secret whose values become environment variables.
 pub(super) struct Secret {
     pub(super) name: &'static str,
     /// Whether pods start without it.
@@ -224,6 +281,10 @@ impl Secret {
         name: "catena-backups",
         is_optional: true,
     };
+    pub(super) const ROOT: Self = Self {
+        name: "catena-store-root",
+        is_optional: false,
+    };
     pub(super) const DATABASES: Self = Self {
         name: "catena-databases",
         is_optional: false,
@@ -238,6 +299,22 @@ impl Secret {
 /// The flag for a dotted name, without `--`. The flags of a member are etcd's, and have no prefix.
 pub(super) fn flag_name(setting: &str) -> String {
     setting.trim_start_matches("member.").replace('.', "-")
+}
+
+fn variable_name(setting: &str) -> String {
+    format!(
+        "CATENA_{}",
+        flag_name(setting).to_uppercase().replace('-', "_")
+    )
+}
+
+pub(super) fn secret_source(name: &str) -> Value {
+    json!({"secret": {"secretName": name}})
+}
+
+/// Only the CA of a Secret with a certificate, without its key.
+pub(super) fn ca_source(name: &str) -> Value {
+    json!({"secret": {"secretName": name, "items": [{"key": "ca.crt", "path": "ca.crt"}]}})
 }
 
 /// A container that runs `catena` with these arguments.

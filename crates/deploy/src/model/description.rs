@@ -360,7 +360,7 @@ fn machine_table(host: &Host) -> String {
     format!("machines.{}", quoted(&host.to_string()))
 }
 
-fn server_url(text: &str) -> Result<String> {
+pub(crate) fn server_url(text: &str) -> Result<String> {
     let text = catena_text::trim(text);
     match text.split_once("://") {
         Some(("postgres" | "postgresql" | "mysql" | "mariadb", _)) => Ok(text.to_owned()),

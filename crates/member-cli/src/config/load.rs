@@ -8,6 +8,7 @@ use super::{
     settings::{self, ServerSettings},
     values::FlagValues,
 };
+use crate::container::Image;
 
 /// Why a member cannot be started.
 #[derive(Debug, thiserror::Error)]
@@ -66,12 +67,18 @@ pub fn read_values(arguments: &[String]) -> Result<Action<FlagValues>, Error> {
     }
 
     let variable = |name: &str| std::env::var(name).ok();
-    match parse::config_file(&values, variable) {
+    let image = Image::current();
+    match parse::config_file(&values, variable).or_else(|| image?.config_file()) {
         Some(path) => values = read_file(&path).map_err(Error::InvalidSettings)?,
         None => {
             let variables = catena_util::variables().map_err(Error::InvalidSettings)?;
             parse::environment(&mut values, variables).map_err(Error::InvalidSettings)?;
         }
+    }
+
+    if let Some(image) = image {
+        let completed = image.complete(&mut values);
+        completed.map_err(|error| Error::InvalidSettings(format!("{error:#}")))?;
     }
     Ok(Action::Run(values))
 }

@@ -1,6 +1,7 @@
 //! Parses the command line and the environment as Go's `flag` package and etcd do.
 
 use super::{flags, notice::Notice, syntax::ValueKind, values::FlagValues};
+use crate::server::root_password;
 
 /// The action that the command line requests.
 #[derive(Debug, PartialEq, Eq)]
@@ -157,6 +158,9 @@ pub(crate) fn environment(
                     format!("invalid value {text:?} for {variable}: {error}")
                 })?;
                 values.notices.push(Notice::VariableUsed { variable });
+            }
+            None if variable == root_password::VARIABLE => {
+                values.notices.push(Notice::VariableUsed { variable })
             }
             None => values.notices.push(Notice::UnknownVariable { variable }),
         }

@@ -70,6 +70,17 @@ impl FlagValues {
         Ok(())
     }
 
+    /// Sets a flag to a valid text, unless it has a value.
+    pub(crate) fn set_default(&mut self, name: &'static str, text: &str, origin: &str) {
+        if !self.is_set(name) || self.text(name).is_empty() {
+            let value = FlagValue {
+                text: text.to_owned(),
+                origin: origin.to_owned(),
+            };
+            self.given.insert(name, value);
+        }
+    }
+
     /// Whether the flag was set, even to its default.
     pub(crate) fn is_set(&self, name: &str) -> bool {
         self.given.contains_key(name)

@@ -34,6 +34,9 @@ use crate::{
 /// How often a running member looks at its alarms and at the list of members.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// After this many checks, a pod looks whether someone has deleted or replaced its ConfigMap.
+const CHECKS_PER_MARKER_READ: u64 = 10;
+
 /// The pause after the marker could not be written.
 const MARKER_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
@@ -96,6 +99,14 @@ impl Healer {
         options: &MemberOptions,
         damage: Option<&Damage>,
     ) -> Result<()> {
+        let probes = catena_server::listen_for_probes(&self.config, options).await?;
+        tokio::select! {
+            outcome = self.found_or_join(options, damage) => outcome,
+            () = probes => unreachable!("it never completes"),
+        }
+    }
+
+    async fn found_or_join(&self, options: &MemberOptions, damage: Option<&Damage>) -> Result<()> {
         self.directory.check_fitness()?;
         let _lock = directory::lock(&self.directory.path)?;
 
@@ -103,6 +114,7 @@ impl Healer {
             situation: self.situation(damage).await?,
             data_dir: &self.directory.path,
             tls: &options.tls.peer,
+            election: self.config.election,
             is_empty: damage.is_none(),
             log_owner: damage.and_then(Damage::log_owner),
             request: PlaceRequest {
@@ -112,9 +124,12 @@ impl Healer {
             },
         };
 
+        // The probes have the metrics ports.
+        let mut config = self.config.clone();
+        config.listen_metrics.clear();
         let waiting = WaitingMember::from(applicant.situation.standing());
         let answering =
-            catena_server::listen_while_waiting(&self.config, options, waiting.clone()).await?;
+            catena_server::listen_while_waiting(&config, options, waiting.clone()).await?;
         let admission = tokio::select! {
             admission = self.wait_for_admission(&applicant, &waiting) => admission?,
             () = answering => unreachable!("it never completes"),
@@ -276,7 +291,14 @@ impl Healer {
 
     async fn keep_marker(self, node: Node) {
         let mut written = None;
-        loop {
+        for checks in 1_u64.. {
+            if matches!(self.marker, Marker::ConfigMap(_))
+                && checks.is_multiple_of(CHECKS_PER_MARKER_READ)
+                && matches!(self.marker.read().await, Ok(None))
+            {
+                written = None;
+            }
+
             let members = node.reader().members();
             let founding = Founding {
                 token: self.config.token.clone(),

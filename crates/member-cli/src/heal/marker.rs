@@ -116,6 +116,7 @@ impl Marker {
         match self {
             Self::File(_) => false,
             Self::ConfigMap(set) => set
+                .impatient()
                 .annotations()
                 .await
                 .is_ok_and(|notes| notes.contains_key(&retirement(cluster_id))),

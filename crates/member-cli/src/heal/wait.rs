@@ -33,6 +33,7 @@ pub(super) struct Applicant<'a> {
     pub(super) situation: Situation,
     pub(super) data_dir: &'a Path,
     pub(super) tls: &'a TlsContext,
+    pub(super) election: Duration,
     pub(super) is_empty: bool,
     /// The member id in the log directory, if the data directory has another one.
     pub(super) log_owner: Option<u64>,
@@ -130,7 +131,9 @@ impl Applicant<'_> {
                 if self.has_log_of_another_member().await? {
                     return Some(Err(PlaceError::ForeignFiles));
                 }
-                rejoin::ask_place(url, self.tls, &self.request).await.ok()
+                rejoin::ask_place(url, self.tls, &self.request, self.election)
+                    .await
+                    .ok()
             }
             Err(NoAnswer::OldRelease(_)) if self.is_empty => self.added_place().await.map(Ok),
             Ok(_) | Err(_) => None,

@@ -1,29 +1,115 @@
-//! Calls the API server with the service account of the pod. The crate kube is not used, because three
+//! Calls the API server with the service account of the pod. The crate kube is not used, because four
 //! requests do not justify its build time.
 
 use std::{env, fs, net::Ipv6Addr, path::Path, time::Duration};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result};
 use bytes::Bytes;
 use catena_tls::Trust;
 use catena_web_client::{Error, WebClient, WebOptions};
-use http::{Request, Response, header};
+use http::{Request, Response, StatusCode, header};
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The API server itself ends a request after a minute.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(70);
+
+/// The timeout of a call with [`Patience::Limited`], including its retries.
+const LIMITED_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The pause before a retry doubles from the first to the second value.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// Kubernetes stores no larger object.
 const BODY_BYTES_MAX: usize = 2 << 20;
 
-/// Reads an object in the pod's namespace, or applies a JSON merge patch. `api` is a path such as `api/v1`.
-pub(super) async fn call(api: &str, object: &str, patch: Option<Value>) -> Result<Value> {
-    let call = async { ApiServer::of_pod()?.send(api, object, patch).await };
-    let answer = timeout(CALL_TIMEOUT, Box::pin(call)).await;
-    let answer = answer.unwrap_or_else(|_elapsed| Err(anyhow!("no answer")));
-    answer.with_context(|| format!("cannot use {object} in the API of Kubernetes"))
+/// What a call does with its object.
+pub(super) enum Operation {
+    Read,
+    /// A JSON merge patch.
+    Patch(Value),
+    /// A server-side apply. Unlike a POST, it names its object, so a Role can allow the creation of only that one.
+    Apply(Value),
+}
+
+/// How long a call waits for the API server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Patience {
+    /// The caller can do without an answer. It waits a while for a busy server, and not for an absent one.
+    Limited,
+    Unlimited,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ApiError {
+    #[error("{message}")]
+    Refused { status: StatusCode, message: String },
+    #[error("no answer")]
+    Timeout,
+    #[error(transparent)]
+    Transport(#[from] Error),
+    #[error(transparent)]
+    Invalid(#[from] anyhow::Error),
+}
+
+impl ApiError {
+    pub(super) fn is_not_found(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused {
+                status: StatusCode::NOT_FOUND,
+                ..
+            }
+        )
+    }
+
+    /// All operations are idempotent.
+    fn is_worth_a_retry(&self, patience: Patience) -> bool {
+        match self {
+            Self::Refused { status, .. } => {
+                status.is_server_error()
+                    || [StatusCode::TOO_MANY_REQUESTS, StatusCode::CONFLICT].contains(status)
+            }
+            Self::Transport(Error::Exchange(_)) | Self::Timeout => true,
+            Self::Transport(Error::Connect(_)) => patience == Patience::Unlimited,
+            Self::Transport(_) | Self::Invalid(_) => false,
+        }
+    }
+}
+
+/// Uses an object in the pod's namespace. `api` is a path such as `api/v1`. The cause of an error is an [`ApiError`].
+pub(super) async fn call(
+    api: &str,
+    object: &str,
+    operation: &Operation,
+    patience: Patience,
+) -> Result<Value> {
+    let deadline = Instant::now() + LIMITED_TIMEOUT;
+    let time_left = || match patience {
+        Patience::Limited => deadline.saturating_duration_since(Instant::now()),
+        Patience::Unlimited => ATTEMPT_TIMEOUT,
+    };
+
+    let mut pause = PAUSE_MIN;
+    loop {
+        let attempt = async { ApiServer::of_pod()?.send(api, object, operation).await };
+        let answer = timeout(time_left(), Box::pin(attempt)).await;
+        match answer.unwrap_or(Err(ApiError::Timeout)) {
+            Err(error) if error.is_worth_a_retry(patience) && pause < time_left() => {
+                tracing::warn!(%error, object, "waiting for the API server of Kubernetes");
+            }
+            answer => {
+                return answer
+                    .with_context(|| format!("cannot use {object} in the API of Kubernetes"));
+            }
+        }
+
+        sleep(pause).await;
+        pause = PAUSE_MAX.min(pause * 2);
+    }
 }
 
 /// The API server, and the service account for it.
@@ -47,20 +133,27 @@ impl ApiServer {
         })
     }
 
-    async fn send(self, api: &str, object: &str, patch: Option<Value>) -> Result<Value> {
+    async fn send(self, api: &str, object: &str, operation: &Operation) -> Result<Value, ApiError> {
         let url = format!(
             "{}/{api}/namespaces/{}/{object}",
             self.origin, self.namespace
         );
-        let (request, body) = match patch {
-            Some(patch) => (Request::patch(url), patch.to_string().into()),
-            None => (Request::get(url), Bytes::new()),
+        let patch = |url, media_type| Request::patch(url).header(header::CONTENT_TYPE, media_type);
+        let (request, body) = match operation {
+            Operation::Read => (Request::get(url), String::new()),
+            Operation::Patch(body) => {
+                (patch(url, "application/merge-patch+json"), body.to_string())
+            }
+            Operation::Apply(body) => (
+                patch(url + "?fieldManager=catena", "application/apply-patch+yaml"),
+                body.to_string(),
+            ),
         };
         let request = request
             .header(header::HOST, "kubernetes.default.svc")
             .header(header::AUTHORIZATION, format!("Bearer {}", self.token))
-            .header(header::CONTENT_TYPE, "application/merge-patch+json")
-            .body(body)?;
+            .body(Bytes::from(body))
+            .context("the service account is invalid")?;
 
         let options = WebOptions {
             trust: Some(self.trust),
@@ -68,11 +161,7 @@ impl ApiServer {
             body_bytes_max: BODY_BYTES_MAX,
         };
         let client = WebClient::with_options(request.uri(), options)?;
-        match client.send(request).await {
-            Ok(response) => read_json(&response),
-            Err(Error::TooLarge) => bail!("the answer is too large"),
-            Err(error) => Err(error.into()),
-        }
+        read_json(&client.send(request).await?)
     }
 }
 
@@ -95,16 +184,19 @@ fn origin(host: &str, port: u16) -> String {
     }
 }
 
-fn read_json(response: &Response<Bytes>) -> Result<Value> {
+fn read_json(response: &Response<Bytes>) -> Result<Value, ApiError> {
     let status = response.status();
-    let json: Value = serde_json::from_slice(response.body())
-        .with_context(|| format!("the answer is {status}"))?;
-    ensure!(
-        status.is_success(),
-        "{}",
-        json["message"].as_str().unwrap_or(status.as_str())
-    );
-    Ok(json)
+    let json = serde_json::from_slice::<Value>(response.body());
+    if status.is_success() {
+        return Ok(json.context("the answer is not JSON")?);
+    }
+
+    // A throttled request gets plain text.
+    let message = match json.unwrap_or_default()["message"].as_str() {
+        Some(message) => message.to_owned(),
+        None => format!("the answer is {status}"),
+    };
+    Err(ApiError::Refused { status, message })
 }
 
 #[cfg(test)]
@@ -112,6 +204,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_busy_server_is_asked_again_and_an_absent_one_only_if_needed() {
+        for (status, is_retried) in [(429, true), (503, true), (403, false), (404, false)] {
+            let response = Response::builder().status(status).body("no JSON".into());
+            let error = read_json(&response.unwrap()).unwrap_err();
+            assert_eq!(error.is_worth_a_retry(Patience::Limited), is_retried, "{error}");
+        }
+
+        let absent = ApiError::from(Error::Connect("refused".into()));
+        assert!(absent.is_worth_a_retry(Patience::Unlimited));
+        assert!(!absent.is_worth_a_retry(Patience::Limited));
+    }
+
+#[test]
     fn only_an_ipv6_address_gets_brackets() {
         for (host, expected) in [
             ("10.96.0.1", "https://10.96.0.1:443"),

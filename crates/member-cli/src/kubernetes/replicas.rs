@@ -26,7 +26,7 @@ const FOLLOWS_REPLICAS: &str = "the replicas of the StatefulSet have changed";
 impl StatefulSet {
     /// Starts the tasks of a running member.
     pub(crate) fn attach(&self, member: &mut Member) {
-        let (set, node) = (self.clone(), member.node().clone());
+        let (set, node) = (self.impatient(), member.node().clone());
         let audit = member.auditor();
         member.run_in_background(
             "replicas",
@@ -45,10 +45,7 @@ impl StatefulSet {
                 continue;
             }
 
-            let result = timeout(CHANGE_TIMEOUT, self.change_one(&node, &audit))
-                .await
-                .context("no answer")
-                .flatten();
+            let result = self.follow_once(&node, &audit).await;
             let error = result.err().map(|error| format!("{error:#}"));
             if error.is_some() && error != logged {
                 warn!(
@@ -60,11 +57,20 @@ impl StatefulSet {
         }
     }
 
-    async fn change_one(&self, node: &Node, audit: &impl Fn(&str, &str, &str)) -> Result<()> {
+    async fn follow_once(&self, node: &Node, audit: &impl Fn(&str, &str, &str)) -> Result<()> {
         let replicas @ 1.. = self.replicas().await? else {
             return Ok(());
         };
+        let change = self.change_one(replicas, node, audit);
+        timeout(CHANGE_TIMEOUT, change).await.context("no answer")?
+    }
 
+    async fn change_one(
+        &self,
+        replicas: u64,
+        node: &Node,
+        audit: &impl Fn(&str, &str, &str),
+    ) -> Result<()> {
         let members = node.reader().members();
         let id_of = |ordinal| {
             let (_, url) = self.pod(ordinal);

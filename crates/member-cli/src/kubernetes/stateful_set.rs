@@ -8,7 +8,7 @@ use catena_runtime::SystemDisk;
 use catena_server::ServerConfig;
 use serde_json::{Value, json};
 
-use super::api;
+use super::api::{self, ApiError, Operation, Patience};
 use crate::config::ServerSettings;
 
 /// The annotation that gives one pod `--force-new-cluster` for its next start.
@@ -25,6 +25,7 @@ pub struct StatefulSet {
     pub(super) ordinal: u64,
     /// The parts of a peer URL before and after the name of the pod.
     peer_url: (String, String),
+    patience: Patience,
 }
 
 impl StatefulSet {
@@ -50,7 +51,25 @@ impl StatefulSet {
             name: name.to_owned(),
             ordinal,
             peer_url: (start.to_owned(), end.to_owned()),
+            patience: Patience::Unlimited,
         })
+    }
+
+    /// The same set, for calls that fail if the API server does not answer in time. Other calls wait for it.
+    pub(crate) fn impatient(&self) -> Self {
+        Self {
+            patience: Patience::Limited,
+            ..self.clone()
+        }
+    }
+
+    /// The same set, for the calls before a start. A member with data must start while the API server is down.
+    pub fn for_start_of(&self, member: &ServerConfig) -> Self {
+        if has_data(member) {
+            self.impatient()
+        } else {
+            self.clone()
+        }
     }
 
     /// The name and the peer URL of a pod.
@@ -64,7 +83,8 @@ impl StatefulSet {
         let scale = api::call(
             "apis/apps/v1",
             &format!("statefulsets/{}/scale", self.name),
-            None,
+            &Operation::Read,
+            self.patience,
         )
         .await?;
         // Zero is left out.
@@ -83,11 +103,21 @@ impl StatefulSet {
 
     /// Fills in the settings that come from the API. A member with data can do without them.
     pub(crate) async fn complete(&self, settings: &mut ServerSettings) -> Result<()> {
-        let has_data = matches!(
-            identity::read(&SystemDisk, &settings.server.data_dir),
-            Ok(Some(_))
-        );
-        let (pods, notes) = match tokio::try_join!(self.initial_cluster(), self.annotations()) {
+        let has_data = has_data(&settings.server);
+        let set = self.for_start_of(&settings.server);
+
+        // A member with data must not pass its startup probe before it has opened that data.
+        let probes = if has_data {
+            Box::pin(std::future::pending())
+        } else {
+            catena_server::listen_for_probes(&settings.server, &settings.options).await?
+        };
+        let answers = tokio::select! {
+            answers = async { tokio::try_join!(set.initial_cluster(), set.annotations()) } => answers,
+            () = probes => unreachable!("it never completes"),
+        };
+
+        let (pods, notes) = match answers {
             Err(error) if has_data => {
                 tracing::warn!(
                     error = format!("{error:#}"),
@@ -110,21 +140,41 @@ impl StatefulSet {
         Ok(())
     }
 
-    /// The annotations of the ConfigMap. Unlike its data, they survive `kubectl apply` and `helm upgrade`.
+    /// The annotations of the ConfigMap.
     pub async fn annotations(&self) -> Result<BTreeMap<String, String>> {
-        self.config_map(None).await
+        self.config_map(&Operation::Read).await
     }
 
     /// Sets annotations, or deletes those whose value is `null`. Returns all annotations.
     pub async fn annotate(&self, changes: Value) -> Result<BTreeMap<String, String>> {
-        self.config_map(Some(json!({"metadata": {"annotations": changes}})))
-            .await
+        self.config_map(&Operation::Patch(
+            json!({"metadata": {"annotations": changes}}),
+        ))
+        .await
     }
 
-    async fn config_map(&self, patch: Option<Value>) -> Result<BTreeMap<String, String>> {
-        let object = api::call("api/v1", &format!("configmaps/{}", self.name), patch).await?;
+    /// The pods create the ConfigMap themselves, so that no tool that applies manifests replaces or deletes it.
+    async fn config_map(&self, operation: &Operation) -> Result<BTreeMap<String, String>> {
+        let path = format!("configmaps/{}", self.name);
+        let empty =
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": self.name}});
+        let creation = Operation::Apply(empty);
+
+        let call = |operation| api::call("api/v1", &path, operation, self.patience);
+        let object = match call(operation).await {
+            Err(error) if error.downcast_ref().is_some_and(ApiError::is_not_found) => {
+                call(&creation).await?;
+                call(operation).await?
+            }
+            answer => answer?,
+        };
+
         let annotations: Option<_> =
             serde_json::from_value(object["metadata"]["annotations"].clone())?;
         Ok(annotations.unwrap_or_default())
     }
+}
+
+fn has_data(member: &ServerConfig) -> bool {
+    matches!(identity::read(&SystemDisk, &member.data_dir), Ok(Some(_)))
 }

@@ -22,7 +22,7 @@ use catena_store::{Member, backend::Engine};
 use catena_terminal::PROGRAM;
 use rustix::process::{getegid, geteuid};
 
-use crate::{config::TlsFlags, rebuild, version};
+use crate::{config::TlsFlags, container, rebuild, version};
 
 /// Timeout for each of the other members to return the member list. It is short, because this
 /// member has already failed and its operator is waiting.
@@ -69,6 +69,9 @@ pub async fn advice_for(
             geteuid().as_raw(),
             getegid().as_raw()
         ),
+        Remedy::MakeWritable if container::is_inside() => {
+            format!("mount a writable volume at or above {dir}")
+        }
         Remedy::MakeWritable => format!(
             "this process may only read {dir}: if a systemd unit starts it, add the directory to \
              ReadWritePaths= in the unit; if the whole file system is read-only, look for disk \
@@ -223,6 +226,17 @@ fn import_from_etcd(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
         true => "",
         false => ", with the same file on all members",
     };
+
+    // A folder beside the data directory can be outside the volume.
+    if container::is_inside() && wal_dir.is_none() {
+        let dir = shell_quoted(&config.data_dir);
+        return format!(
+            "to import its data, stop that etcd, and run this in a shell of this image with the same \
+             volume{same_file}: `{} --skip-hash-check && cd {dir} && mv member member.etcd && \
+             mv import/member . && rm -r import`, then start this container again",
+            restore_command(config, &database, &config.data_dir.join("import"), None)
+        );
+    }
     format!(
         "to import its data, stop that etcd with SIGTERM and run `{} \
          --skip-hash-check`{same_file}, then start this member with \

@@ -13,8 +13,9 @@ use super::{
 };
 use crate::{
     config::{self, Action, ServerSettings, TlsFlags},
+    container,
     heal::Healer,
-    notify,
+    notify, sandbox,
     shutdown::{StopRequest, StopRequests},
     version,
 };
@@ -46,7 +47,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
                 crate::print_to_stderr(error);
             }
             log_arguments();
-            error!(error, "failed to verify flags");
+            error!(error = sandbox::explain(error), "failed to verify flags");
             ExitCode::FAILURE
         }
     }
@@ -59,11 +60,12 @@ fn log_arguments() {
 
 fn run(settings: ServerSettings) -> ExitCode {
     if let Err(error) = init_log(&settings) {
-        crate::print_to_stderr(format_args!("{error:#}"));
+        crate::print_to_stderr(sandbox::explain(error));
         return ExitCode::FAILURE;
     }
     log_arguments();
     settings.notices.iter().for_each(config::Notice::log);
+    container::warn_about_settings(&settings);
     run_until_stopped(settings)
 }
 
@@ -100,7 +102,7 @@ async fn run_until_stopped(mut settings: ServerSettings) -> ExitCode {
         }
         Err(StartFailure { cause, remedy }) => {
             let next = advice_for(remedy, &config, &tls, wal_dir.as_deref()).await;
-            error!(error = cause, next, "failed to start");
+            error!(error = sandbox::explain(cause), next, "failed to start");
             ExitCode::FAILURE
         }
     }

@@ -10,6 +10,7 @@ mod lock_out;
 mod log;
 pub mod open_ports;
 mod renewal;
+pub(crate) mod root_password;
 mod startup;
 
 pub use advice::advice_for;

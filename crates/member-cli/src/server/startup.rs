@@ -1,6 +1,6 @@
 //! Starts a member, with the background tasks that its flags ask for.
 
-use std::{fmt, path::Path};
+use std::fmt;
 
 use catena_raft::identity;
 use catena_runtime::{Runtime, SystemDisk};
@@ -9,12 +9,9 @@ use tracing::info;
 
 use super::{
     check_initial_cluster, expiry, initial_cluster::warn_about_unknown_files,
-    open_ports::OpenPorts, renewal::Renewal,
+    open_ports::OpenPorts, renewal::Renewal, root_password,
 };
-use crate::{config::ServerSettings, heal::Healer};
-
-/// bcrypt ignores the rest of a longer password.
-const PASSWORD_BYTES_MAX: usize = 72;
+use crate::{config::ServerSettings, container, heal::Healer, sandbox};
 
 /// Why a member did not start, and what helps.
 #[derive(Debug)]
@@ -45,14 +42,16 @@ impl From<anyhow::Error> for StartFailure {
 /// Starts the member. With `--auto-heal`, a member without data first waits for the others.
 pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
     let (mut open_ports, healer) = (OpenPorts::of(&settings), Healer::of(&settings));
+    sandbox::warn_about_member(&settings);
     check_data_dir(&settings)?;
 
-    let root_password = settings
-        .root_password_file
-        .as_deref()
-        .map(read_password)
-        .transpose()?;
+    let root_password = root_password::read(settings.root_password_file.as_deref())?;
+    if root_password.is_none() && !settings.tls.verifies_clients() {
+        container::check_may_be_open()?;
+    }
+
     let (config, mut options) = (settings.server, settings.options);
+    options.waits_for_auth = root_password.is_some();
     options.tls = settings.tls.open(&config.data_dir)?;
 
     // Only now is it certain that the settings have paths, and not the text of a key.
@@ -70,7 +69,11 @@ pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
     let mut member = match Member::start_with(config, options, Runtime::system()).await {
         Ok(member) => member,
         Err(error) => {
-            let (cause, remedy) = (error.to_string(), error.remedy());
+            let cause = error.to_string();
+            let remedy = match error.remedy() {
+                Remedy::CheckDisk if sandbox::is_refusal(&cause) => Remedy::SEE_MESSAGE,
+                remedy => remedy,
+            };
             if let Some(healer) = &healer {
                 healer
                     .restart_if_curable(&StopReason::Failed {
@@ -138,16 +141,4 @@ fn check_data_dir(settings: &ServerSettings) -> Result<(), StartFailure> {
         }
     }
     Ok(())
-}
-
-fn read_password(path: &Path) -> Result<String, String> {
-    let text = catena_text::read_file(path)
-        .map_err(|error| format!("cannot read --root-password-file: {error}"))?;
-    let password = text.trim_end_matches(['\r', '\n']);
-    match (1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
-        true => Ok(password.to_owned()),
-        false => Err(format!(
-            "--root-password-file must have a password of 1 to {PASSWORD_BYTES_MAX} bytes"
-        )),
-    }
 }

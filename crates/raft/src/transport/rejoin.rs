@@ -50,7 +50,7 @@ enum Question {
 
 /// Asks a member whether it has data.
 pub async fn ask_standing(url: &str, tls: &TlsContext, own_id: u64) -> Result<Standing, NoAnswer> {
-    ask(url, tls, &Question::Standing(own_id)).await
+    ask(url, tls, &Question::Standing(own_id), CALL_TIMEOUT).await
 }
 
 /// Asks a member for a place. Only the leader grants one.
@@ -58,19 +58,23 @@ pub async fn ask_place(
     url: &str,
     tls: &TlsContext,
     request: &PlaceRequest,
+    election: Duration,
 ) -> Result<Result<Place, PlaceError>, NoAnswer> {
-    ask(url, tls, &Question::Place(request.clone())).await
+    // The leader handles one request at a time, and waits for an election timeout if a member is silent.
+    let limit = CALL_TIMEOUT + 10 * election;
+    ask(url, tls, &Question::Place(request.clone()), limit).await
 }
 
 /// Asks a member of another cluster whether that cluster has replaced this one.
 pub(super) async fn ask_side(url: &str, tls: &TlsContext) -> Result<Side, NoAnswer> {
-    ask(url, tls, &Question::Side).await
+    ask(url, tls, &Question::Side, CALL_TIMEOUT).await
 }
 
 async fn ask<T: DeserializeOwned>(
     url: &str,
     tls: &TlsContext,
     question: &Question,
+    limit: Duration,
 ) -> Result<T, NoAnswer> {
     let failed = |cause: &str| NoAnswer::Failed(format!("{url}: {cause}"));
     let call = async {
@@ -92,7 +96,7 @@ async fn ask<T: DeserializeOwned>(
             Err(status) => Err(failed(status.message())),
         }
     };
-    let answer = tokio::time::timeout(CALL_TIMEOUT, call).await;
+    let answer = tokio::time::timeout(limit, call).await;
     answer.unwrap_or_else(|_elapsed| Err(failed("no answer")))
 }
 

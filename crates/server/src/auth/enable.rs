@@ -13,23 +13,47 @@ const ROOT: &str = "root";
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Failures are normal while the other members start, so only every so many is logged.
-const FAILURES_PER_WARNING: u64 = 50;
+/// Failures are normal while the other members start, so they are logged only after this time.
+const WARNING_PAUSE: Duration = Duration::from_secs(10);
+
+impl Server {
+    /// Completes when the member has reached a stage, and clients need not wait for authentication.
+    pub(crate) async fn admits_clients(&self, stage: StartStage) {
+        self.reached(stage).await;
+        let mut is_pending = self.is_auth_pending.subscribe();
+        let _sender_is_alive = is_pending.wait_for(|is_pending| !is_pending).await;
+    }
+}
 
 /// Completes when authentication is enabled.
 pub(crate) async fn enable_at_start(server: Arc<Server>, root_password: Option<String>) {
+    // `catena migrate` is a client, and authentication cannot change before it has finished.
+    if server.reader.is_auth_enabled() || crate::migration::is_in_progress(&server.reader) {
+        server.is_auth_pending.send_replace(false);
+    }
+
     server.reached(StartStage::Ready).await;
-    for failures in 1_u64.. {
+    let clock = &server.runtime.clock;
+    let mut warn_at = clock.now() + WARNING_PAUSE;
+    loop {
         let Err(status) = enable(&server, root_password.clone()).await else {
+            server.is_auth_pending.send_replace(false);
             return tracing::info!("authentication of the store is enabled");
         };
-        if failures.is_multiple_of(FAILURES_PER_WARNING) {
+
+        if clock.now() >= warn_at {
+            warn_at = clock.now() + WARNING_PAUSE;
+            let effect = if *server.is_auth_pending.borrow() {
+                "clients wait"
+            } else {
+                "every client has all rights"
+            };
             tracing::warn!(
                 error = status.message(),
-                "cannot enable authentication of the store yet; until it is enabled, every client has all rights"
+                "cannot enable authentication of the store yet; until it is enabled, {effect}"
             );
         }
-        server.runtime.clock.sleep(RETRY_PAUSE).await;
+        clock.sleep(RETRY_PAUSE).await;
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) use self::{
     listener::{Listener, Port},
     serve::{PortHandlers, serve_clients, serve_peers},
     tls::{OverTls, Security},
-    waiting::serve_while_waiting,
+    waiting::{serve_probes_while_waiting, serve_while_waiting},
     wake_batch::ensure_linearizable,
 };
 pub use self::{

@@ -272,7 +272,7 @@ async fn serve_connection(
             // As in etcd, gRPC calls wait while the member starts.
             if handlers.grpc.is_some() {
                 tokio::select! {
-                    () = server.reached(StartStage::Serving) => {}
+                    () = server.admits_clients(StartStage::Serving) => {}
                     () = server.stopping.cancelled() => return,
                 }
             }

@@ -60,7 +60,7 @@ impl Backend for LocalServices {
             // Like gRPC connections, calls wait while the member starts.
             tokio::select! {
                 biased;
-                () = server.reached(StartStage::Serving) => {}
+                () = server.admits_clients(StartStage::Serving) => {}
                 () = server.stopping.cancelled() => return Status::from(errors::STOPPED).into_http(),
             }
             let response = services.call(request.map(Incoming::Local)).await;

@@ -172,7 +172,7 @@ impl Server {
     pub(super) async fn probe_read(&self, serializable: bool) -> Result<(), String> {
         let text = |status: Status| status.message().to_owned();
         if !serializable {
-            self.with_request_timeout(self.reached(StartStage::Ready))
+            self.with_request_timeout(self.admits_clients(StartStage::Ready))
                 .await
                 .ok_or_else(|| text(errors::TIMEOUT.into()))?;
             self.ensure_linearizable().await.map_err(text)?;

@@ -237,7 +237,7 @@ impl Member {
     /// start, so this always waits for a leader with a quorum. A restarted member serves
     /// serializable reads before.
     pub async fn ready(&self) {
-        self.server.reached(StartStage::Ready).await;
+        self.server.admits_clients(StartStage::Ready).await;
     }
 
     /// Completes with the reason when the member has failed or was removed. The caller then calls

@@ -116,6 +116,31 @@ pub async fn listen_while_waiting(
     }))
 }
 
+/// The returned future answers `/livez` on the metrics ports without TLS, and never completes. The client
+/// ports stay closed, so that clients turn to other members.
+#[doc(hidden)]
+pub async fn listen_for_probes(
+    config: &ServerConfig,
+    options: &MemberOptions,
+) -> Result<BoxFuture<'static, ()>, StartError> {
+    let ports = bind_all(
+        &config.listen_metrics,
+        &[],
+        &options.tls.client,
+        options.reuse_port,
+    )
+    .await?;
+    let servers = Vec::from_iter(
+        ports
+            .into_iter()
+            .map(connection::serve_probes_while_waiting),
+    );
+    Ok(Box::pin(async {
+        catena_util::task::join_all(servers).await;
+        std::future::pending().await
+    }))
+}
+
 /// Serves the peer ports, and removes them from `listeners`.
 pub(super) fn serve_peers(
     server: &Arc<Server>,

@@ -35,6 +35,6 @@ pub use self::{
     core::MemberCore,
     error::{StartError, StopReason},
     lifecycle::Member,
-    listeners::listen_while_waiting,
+    listeners::{listen_for_probes, listen_while_waiting},
     temporary::TemporaryMember,
 };

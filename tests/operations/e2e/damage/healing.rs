@@ -323,7 +323,8 @@ async fn certificate_replaces_only_its_own_member(_: &mut Fixture<'_>) -> Result
         (settings.identity, settings.authorities) = (Some(Identity { certificate, key }), Some(ca));
         let (tls, expected) = (TlsContext::open(settings)?, Ok(Err(expected)));
         wait_until(host, TIMEOUT, async || {
-            (rejoin::ask_place(&url, &tls, &request).await == expected).then_some(())
+            (rejoin::ask_place(&url, &tls, &request, Duration::ZERO).await == expected)
+                .then_some(())
         })
         .await?;
     }

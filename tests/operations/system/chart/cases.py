@@ -66,15 +66,19 @@ def chart_heals_scales_and_restores():
     eventually("(catena etcdctl get kept 2>&1 || true) | grep 'user name is empty'")
     os.environ.update(ETCDCTL_USER=f"root:{password}")
     shell(f"helm upgrade store {CHART} {values}")
+    shell("kubectl delete configmap store")
+    eventually("kubectl get configmap store -o yaml | grep catena/founded")
     heal_and_scale("store", [5, 3])
     eventually("curl -s http://store-1.store.default.svc:2381/metrics | grep 'etcd_server_has_leader 1'")
 
     shell("kubectl create job now --from=cronjob/store-backup")
     backup = eventually(r"catena backup ls | grep -o '^bucket:.*\.age'").split()[0]
     shell(f"{ROOT}/tests/operations/system/cluster/curl-s3 {node.NODE}:8333/backups/store/{backup[7:]} | age -d -i identity | tar tz | grep store.db")
-    shell("kubectl scale statefulset store --replicas=0; kubectl delete pvc --all; kubectl scale statefulset store --replicas=3")
+    shell("kubectl scale statefulset store --replicas=0; kubectl delete pvc --all")
+    shell(f"helm upgrade store {CHART} {values} --force-replace --server-side=false")
     eventually("test $(grep -l 'to begin with an empty store' store-?.log | wc -l) -ge 3")
     shell("if catena etcdctl put empty store; then exit 1; fi")
+    assert eventually("curl -s -o /dev/null -w '%{http_code} ' 'http://store-0.store.default.svc:2381/{livez,readyz}'") == "200 503 "
     first = restore("store", backup)
     eventually("catena etcdctl del kept")
     assert restore("store", backup) > first + 1
@@ -111,17 +115,63 @@ def manifests_share_the_design_of_the_chart():
     wait_for_members("catena-store", 3)
 
 
+def releases_keep_their_names_and_passwords():
+    def password(name):
+        return shell(f"kubectl get secret {name}-root -o jsonpath='{{.data.password}}' | base64 -d")
+
+    def stores():
+        return shell("kubectl get statefulsets -o jsonpath='{.items[*].metadata.name}'").split()
+
+    def refuses(command, reason):
+        output = shell(f"! ({command}) 2>&1")
+        assert reason in output, output
+
+    # The store is a dependency of the chart `app`. The release `old` has it from 0.5.0.
+    values = "--set catena-store.image=catena:1,catena-store.replicas=0"
+    shell(f"""helm create app; rm -r app/templates/*; cp -r {ROOT}/tests/upgrade/chart app/charts/; helm install old app {values}
+        rm -r app/charts/*; cp -r {CHART} app/charts/; helm install new app {values}""")
+    first = password("old")
+    shell("helm upgrade old app --reuse-values; helm rollback old 1; helm upgrade old app --reuse-values; kubectl get configmap old")
+    assert stores() == ["new-catena-store", "old"] and password("old") == first
+    refuses(f"helm template old app {values}", "fullnameOverride")
+    refuses(f"helm upgrade new app {values} --set catena-store.fullnameOverride=other", "would start empty")
+
+    shell("cp -r app two; echo 'dependencies: [{name: catena-store, version: \"*\", alias: meta}]' >>two/Chart.yaml")
+    for release in ["old", "new"]:
+        refuses(f"helm upgrade {release} two --set meta.image=catena:1", "would start empty")
+
+    shell("""kubectl patch secret new-catena-store-root -p '{"stringData": {"password": "changed"}}'""")
+    for command in [
+        f"upgrade new app {values} --force-replace --server-side=false",
+        "rollback new 1",
+        "uninstall new",
+        f"install new app {values} --set catena-store.assignedIds=true",
+    ]:
+        shell(f"helm {command}")
+        assert password("new-catena-store") == "changed", command
+    assert "runAsUser" not in shell("kubectl get statefulset new-catena-store -o yaml")
+
+    like_argo = f"helm template argo {CHART} --set image=catena:1,replicas=0 | kubectl apply -f -"
+    shell(like_argo)
+    refuses(like_argo, "immutable")
+
+    shell("""catena cluster kubernetes --secure --image catena:1 --namespace default
+        kubectl apply -f catena-kubernetes/1-secrets.yaml -f catena-kubernetes/2-store.yaml
+        kubectl get secret catena-store-tls -o jsonpath='{.data.ca\\.crt}' | base64 -d >ca.crt""")
+    os.environ.update(ETCDCTL_ENDPOINTS="https://catena-store-2.catena-store.default.svc:2379", ETCDCTL_CACERT="ca.crt")
+    eventually(f"catena etcdctl --user root:{password('catena-store')} put kept yes")
+    refuses("catena etcdctl get kept", "user name is empty")
+
+
 def design(file):
-    """The StatefulSet with the defaults of the API server, apart from the chart's port for metrics and from variables."""
+    """The StatefulSet with the defaults of the API server, apart from variables and the names of ports."""
     text = shell(f"kubectl apply --dry-run=server --validate=strict -f {file} -o json").replace("catena-store-backups", "catena-backups")
     spec = next(item for item in json.loads(text)["items"] if item["kind"] == "StatefulSet")["spec"]
     pod = spec.pop("template")["spec"]
-    pod["initContainers"][0].pop("resources")
     for container in pod["initContainers"] + pod["containers"]:
-        container["args"] = [flag for flag in container["args"] if not flag.startswith("--listen-metrics-urls")]
         for key in ["env", "ports", "lifecycle"]:
             container.pop(key, None)
-    return json.dumps([spec, pod], sort_keys=True).replace("2381", "2379")
+    return json.dumps([spec, pod], sort_keys=True)
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ use std::{
 use catena_api::errors::NO_SPACE;
 use catena_app::{Discovery, ServiceName};
 use catena_client::{Session, SessionOptions, cadence};
+use catena_member_cli::sandbox;
 use catena_util::{millis, now_ms};
 use tokio::time::sleep;
 
@@ -200,7 +201,7 @@ impl Scheduler {
             && full_store::is_full(&self.saver.app).await
             && let Err(error) = Box::pin(self.save_alone(policy)).await
         {
-            tracing::error!("cannot save a backup: {error:#}");
+            tracing::error!("cannot save a backup: {}", sandbox::explain(&error));
             self.saves.record_failure(self.now());
         }
 
@@ -312,7 +313,7 @@ impl Scheduler {
     async fn save_complete(&mut self, last: &Schedule) -> Result<String, Problem> {
         let (manifest, file) = self.save_file().await.map_err(|error| Problem {
             machine: self.own.machine.clone(),
-            text: format!("cannot save a backup: {error:#}"),
+            text: format!("cannot save a backup: {}", sandbox::explain(&error)),
         })?;
 
         match plan::incompleteness(&manifest, last, &self.own.machine) {

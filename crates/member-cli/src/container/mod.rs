@@ -1,0 +1,12 @@
+//! A member in one of the two images: its defaults, and the mistakes that are easy to make there.
+//!
+//! The images cannot set these defaults as `ETCD_` variables, because a flag for the same setting would then be an error.
+
+mod bitnami;
+mod data_dir;
+mod image;
+mod volumes;
+
+pub(crate) use bitnami::{check_may_be_open, is_allowed_to_be_open};
+pub(crate) use image::Image;
+pub use image::{check_member_of_services, is_inside, warn_about_settings};

@@ -1,0 +1,72 @@
+{{- define "catena.scheme" }}{{ ternary "https" "http" .Values.tls.enabled }}{{ end }}
+
+{{- define "catena.domain" }}{{ .Release.Name }}.{{ .Release.Namespace }}.svc{{ end }}
+
+{{- define "catena.endpoint" }}{{ include "catena.scheme" . }}://{{ .Release.Name }}-client.{{ .Release.Namespace }}.svc:2379{{ end }}
+
+{{- define "catena.tlsSecret" }}{{ .Values.tls.existingSecret | default (print .Release.Name "-tls") }}{{ end }}
+
+{{- define "catena.rootSecret" }}{{ .Values.auth.existingSecret | default (print .Release.Name "-root") }}{{ end }}
+
+{{- /* The flags of a member. Its init container needs the same. */}}
+{{- define "catena.flags" }}
+{{- $scheme := include "catena.scheme" . }}
+{{- $domain := include "catena.domain" . -}}
+- --name=$(POD)
+- --data-dir=/data/store
+- --audit-log-dir=/data/audit
+- --listen-client-urls={{ $scheme }}://0.0.0.0:2379
+- --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
+- --advertise-client-urls={{ $scheme }}://$(POD).{{ $domain }}:2379
+- --initial-advertise-peer-urls={{ $scheme }}://$(POD).{{ $domain }}:2380
+- --auto-heal
+- --stateful-set={{ .Release.Name }}
+- --initial-cluster-token={{ .Release.Name }}.{{ .Release.Namespace }}
+- --auto-compaction-retention=1h
+- --auto-defrag
+- --listen-metrics-urls=http://0.0.0.0:2381
+{{- if .Values.tls.enabled }}
+- --cert-file=/etc/catena/tls/tls.crt
+- --key-file=/etc/catena/tls/tls.key
+- --peer-cert-file=/etc/catena/tls/tls.crt
+- --peer-key-file=/etc/catena/tls/tls.key
+- --peer-trusted-ca-file=/etc/catena/tls/ca.crt
+- --peer-client-cert-auth
+{{- /* The CA may also sign for others. DNS learns of a new pod too late to check its address. */}}
+- --peer-cert-allowed-hostname={{ .Release.Name }}-0.{{ $domain }}
+- --peer-skip-client-san-verification
+{{- end }}
+{{- if .Values.auth.enabled }}
+- --root-password-file=/etc/catena/root/password
+{{- end }}
+{{- range .Values.extraArgs }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{- define "catena.pod" -}}
+# The variables for Services could begin with CATENA_ or ETCD_, as settings do.
+enableServiceLinks: false
+securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" }}
+{{- with get $.Values $key }}
+{{ $key }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "catena.container" -}}
+image: {{ required "set image to the image that cluster/Dockerfile builds" .Values.image | toJson }}
+securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+resources: {{ toJson .Values.resources }}
+{{- end }}
+
+{{- define "catena.mounts" -}}
+- {name: data, mountPath: /data}
+{{- if .Values.tls.enabled }}
+- {name: tls, mountPath: /etc/catena/tls}
+{{- end }}
+{{- if .Values.auth.enabled }}
+- {name: root, mountPath: /etc/catena/root}
+{{- end }}
+{{- end }}

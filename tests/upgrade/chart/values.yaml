@@ -1,0 +1,45 @@
+# The image that cluster/Dockerfile builds, in your registry. It is required.
+image: ""
+imagePullSecrets: []
+
+# The number of members. It can change while the store runs. 0 stops the store, and keeps its members.
+replicas: 3
+
+# Kubernetes cannot change these later. To enlarge a volume, edit its PersistentVolumeClaim.
+storage:
+  size: 8Gi
+  # Empty for the default class.
+  className: ""
+
+tls:
+  enabled: true
+  # A Secret with tls.crt, tls.key and ca.crt, as cert-manager creates it. The certificate needs the names
+  # *.RELEASE.NAMESPACE.svc and RELEASE-client.NAMESPACE.svc, and the usages "server auth" and "client auth".
+  # Without it, the chart creates the Secret RELEASE-tls, which is valid for 30 years.
+  existingSecret: ""
+  clusterDomain: cluster.local
+
+auth:
+  enabled: true
+  # A Secret whose key `password` is the first password of root. Without it, the chart creates the Secret RELEASE-root.
+  existingSecret: ""
+
+backups:
+  # The backups need a Secret RELEASE-backups with the keys `backup-bucket` and `backup-encrypt-to`.
+  enabled: false
+  schedule: "17 * * * *"
+  keep: 168
+
+metrics:
+  # Creates a PodMonitor for the Prometheus Operator. The pods always have the annotations prometheus.io/*.
+  podMonitor: false
+  labels: {}
+
+# Further flags of `catena server`, such as --quota-backend-bytes=4294967296.
+extraArgs: []
+
+resources:
+  requests: {cpu: 250m, memory: 128Mi}
+nodeSelector: {}
+tolerations: []
+affinity: {}
