@@ -155,7 +155,7 @@ pub fn main_with(more: &[&'static dyn Module]) -> ExitCode {
     // Must come first, before any task or thread starts: see the release profile in `Cargo.toml`.
     catena_telemetry::panic::install_hook();
     modules::extend(more);
-    program::dispatch(run_command)
+    program::dispatch(Catena::command, run_command)
 }
 
 /// Runs the commands that are not programs of etcd.

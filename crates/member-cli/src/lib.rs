@@ -19,6 +19,7 @@ pub mod remote_store;
 mod requests;
 pub mod sandbox;
 pub mod server;
+pub mod short_help;
 pub mod shutdown;
 pub mod snapshot;
 pub mod store_program;

@@ -12,7 +12,7 @@ use catena_terminal::{PROGRAM, lost_output, print, print_to_stderr};
 use clap::{Command, Subcommand};
 use clap_complete::Shell;
 
-use crate::{migrate, rebuild, sandbox, server, snapshot, version};
+use crate::{migrate, rebuild, sandbox, server, short_help, snapshot, version};
 
 /// The commands that create the data directory of a member.
 #[derive(Debug, Subcommand)]
@@ -47,7 +47,10 @@ impl DataCommand {
 /// Runs as `etcd`, `etcdctl` or `etcdutl` if the name of the program or its first argument says so.
 /// These parse their flags themselves, in Go's syntax. `run_other` gets all other command lines,
 /// which begin with the name of the program.
-pub fn dispatch(run_other: fn(&[String]) -> Result<ExitCode>) -> ExitCode {
+pub fn dispatch(
+    definition: fn() -> Command,
+    run_other: fn(&[String]) -> Result<ExitCode>,
+) -> ExitCode {
     let raw: Vec<OsString> = env::args_os().collect();
     let arguments: Vec<String> = raw
         .iter()
@@ -60,6 +63,10 @@ pub fn dispatch(run_other: fn(&[String]) -> Result<ExitCode>) -> ExitCode {
         (Some("etcd"), _) => server::main(&arguments[1..]),
         (Some("etcdctl"), _) => catena_etcdctl::main(&raw, &version::etcdctl_version()),
         (Some("etcdutl"), _) => snapshot::etcdutl(&arguments),
+        _ if let Some(help) = short_help::for_arguments(definition, &arguments) => {
+            print(&help);
+            ExitCode::SUCCESS
+        }
         (_, Some("server")) => server::main(&arguments[2..]),
         (_, Some("etcdctl")) => catena_etcdctl::main(&raw[1..], &version::etcdctl_version()),
         (_, Some("etcdutl")) => snapshot::etcdutl(&arguments[1..]),

@@ -54,7 +54,7 @@ pub fn main() -> ExitCode {
     // Must come first, before any task or thread starts: see the release profile in `Cargo.toml`.
     catena_telemetry::panic::install_hook();
     PROGRAM.set(NAME);
-    dispatch(run_command)
+    dispatch(CatenaStore::command, run_command)
 }
 
 fn run_command(arguments: &[String]) -> Result<ExitCode> {

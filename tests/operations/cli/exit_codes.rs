@@ -60,7 +60,7 @@ impl Programs {
 
     /// Adds the command lines that must fail, for a command and all commands below it.
     fn walk(&self, path: &str, lines: &mut Vec<String>) {
-        let help = output(&mut self.command(&format!("{path} -h")));
+        let help = output(&mut self.command(&format!("{path} --help")));
         assert!(help.status.success(), "{path}: {}", stderr(&help));
 
         let help = stdout(&help);

@@ -36,16 +36,19 @@ fn version_has_the_four_lines_of_etcd() {
 
 #[test]
 fn help_is_printed_to_stdout() {
-    for flag in ["-h", "--help"] {
+    for (flag, expected) in [
+        ("-h", "--data-dir"),
+        ("--help", "--initial-cluster-token 'etcd-cluster'"),
+    ] {
         let shown = output(catena().args(["server", flag]));
         assert_eq!(shown.status.code(), Some(0));
-        assert!(stdout(&shown).contains("--initial-cluster-token 'etcd-cluster'"));
+        assert!(stdout(&shown).contains(expected));
     }
 }
 
 #[test]
 fn own_flags_of_a_subcommand_are_listed_before_those_for_the_store() {
-    let help = stdout(&output(catena().args(["ctl", "svc", "override", "-h"])));
+    let help = stdout(&output(catena().args(["ctl", "svc", "override", "--help"])));
     let (own, store) = help.split_once("\nStore:\n").unwrap();
     for flag in ["--status", "--weight", "--enabled", "--clear"] {
         assert!(own.contains(flag), "{flag}: {help}");

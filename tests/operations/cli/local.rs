@@ -51,7 +51,10 @@ fn a_cluster_survives_the_death_of_a_member_and_continues_with_its_data() {
     let mut running = RunningProgram::start(&mut up(&data, port));
     let pids = all_ready(&mut running);
     assert_eq!(pids.len(), 3);
-    running.wait_for(&format!("etcdctl --endpoints=127.0.0.1:{port},"));
+    running.wait_for(&format!("--endpoints=127.0.0.1:{port}"));
+    running.wait_for("Ctrl-C stops");
+    let too_long = running.seen.iter().find(|line| line.chars().count() > 100);
+    assert_eq!(too_long, None);
 
     signal(pids[1], "KILL");
     let line = running.wait_for("died (signal: 9");

@@ -105,7 +105,7 @@ async fn up_and_run() -> Result<()> {
         dir.path().display()
     );
     let up = catena.spawn(&words(&line))?;
-    up.wait_for_output(", notes").await?;
+    up.wait_for_output("Ctrl-C stops").await?;
     wait_for_note(gateway, "Ann").await?;
 
     // The gateway balances between this instance and that of `up`.

@@ -2,7 +2,7 @@
 
 use catena_app::module::{Examples, Values};
 
-use super::language;
+use super::{command_lines, language};
 use crate::modules;
 
 /// The commands to try, indented, and the addresses of web pages. `examples` has the commands for
@@ -44,8 +44,8 @@ pub(crate) fn examples(
     }
 
     format!(
-        "  {}\n\n{}\n",
-        examples.commands.join("\n  "),
+        "{}\n{}\n",
+        command_lines(&examples.commands),
         examples.pages.join("\n")
     )
 }

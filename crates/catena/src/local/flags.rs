@@ -25,8 +25,6 @@ const FOR_CLIENTS: [&str; 4] = ["endpoints", "cacert", "cert", "key"];
 
 const PORT_OFFSET: &str = "port-offset";
 
-const AFTER_HELP: &str = "The services take the settings of `catena run`; --help lists them.";
-
 const AFTER_LONG_HELP: &str = "\
 DATA_DIR stands for the data directory. The default language follows LC_ALL, LC_MESSAGES or LANG.
 Each setting also has an environment variable: --user-age-min is CATENA_USER_AGE_MIN.";
@@ -198,7 +196,6 @@ impl clap::Args for ServiceFlags {
             )
             .arg(offset_argument())
             .args(defaults.iter().map(|setting| argument(setting, mode)))
-            .after_help(AFTER_HELP)
             .after_long_help(AFTER_LONG_HELP)
     }
 

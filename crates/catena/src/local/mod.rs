@@ -5,6 +5,7 @@
 //! cannot apply is refused with its reason. Its variable gives only a warning, because the variable
 //! can be meant for other commands in the same shell.
 
+mod commands;
 mod examples;
 mod flags;
 mod language;
@@ -13,6 +14,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use commands::command_lines;
 pub(crate) use examples::examples;
 pub(crate) use flags::{ServiceFlags, misplaced_flag};
 #[cfg(test)]

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use anyhow::Result;
 use catena_app::module::{Examples, Source, Values};
-use clap::{Args, Command, CommandFactory, FromArgMatches};
+use clap::{Args, Command, FromArgMatches};
 
 use super::{Mode, ReservedPort, ServiceFlags, ServicePorts, examples};
-use crate::{Catena, run::settings::all_settings};
+use crate::run::settings::all_settings;
 
 /// Reads flags and variables, each separated by spaces.
 fn read(mode: Mode, flags: &str, variables: &str) -> Result<(Values, Vec<String>)> {
@@ -90,17 +90,6 @@ fn examples_use_tls_if_the_service_does() {
     });
     assert!(printed.contains("https://console:1/console/"), "{printed}");
     assert!(!printed.contains("-plaintext"), "{printed}");
-}
-
-#[test]
-fn short_help_fits_on_one_screen() {
-    for name in ["up", "dev"] {
-        let help = Catena::command().try_get_matches_from(["catena", name, "-h"]);
-        let help = help.unwrap_err().to_string();
-        assert!(help.lines().count() <= 24, "{help}");
-        assert!(help.lines().all(|it| it.chars().count() <= 80), "{help}");
-        assert!(help.contains("per second [default: 20]"), "{help}");
-    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The messages of `catena up`.
 
-use std::{path::Path, time::Duration};
+use std::{iter, path::Path, time::Duration};
 
 use catena_app::module::{Examples, Module};
 
@@ -48,9 +48,9 @@ pub(super) fn event(plan: &Plan, event: &ProcessEvent) -> String {
         } => {
             let error = error.as_ref();
             format!(
-                "{name} died ({status}); see its log {}; restarting it in {}{}",
-                log.display(),
+                "{name} died ({status}); restarting it in {}\n  its log: {}{}",
                 seconds(*pause),
+                log.display(),
                 error.map_or_else(String::new, |error| format!("\n  its last error: {error}"))
             )
         }
@@ -121,34 +121,29 @@ pub(super) fn ready(plan: &Plan, removed: &[String]) -> String {
 
     let endpoints = match &plan.store {
         StoreKind::External(endpoints) => endpoints.clone(),
-        StoreKind::Catena | StoreKind::Etcd(_) => endpoints(members.iter().copied()),
+        StoreKind::Catena | StoreKind::Etcd(_) => endpoints(members.iter().copied().take(1)),
     };
     let mut commands = Vec::from_iter(plan.store_tls.iter().map(StoreTls::shell_command));
     commands.extend([
         format!("etcdctl --endpoints={endpoints} put greeting hello"),
         format!("etcdctl --endpoints={endpoints} get greeting"),
-        format!("etcdctl --endpoints={endpoints} endpoint status -w table"),
+        format!("etcdctl --endpoints={endpoints} endpoint status --cluster -w table"),
     ]);
 
     let examples = match running_services(plan, removed).next() {
         Some(services) => examples(services, endpoints, commands),
-        None => format!("  {}\n", commands.join("\n  ")),
+        None => local::command_lines(&commands),
     };
 
-    let started = started(plan);
-    let others = started.iter().filter(|module| !has_column(**module));
-    let others: Vec<&str> = others.map(|module| module.registered_name()).collect();
-    let others = match plan.services.is_empty() {
-        true => String::new(),
-        false => format!(
-            "Further services: {} (`catena ctl svc ls NAME` lists their addresses)\n",
-            others.join(", ")
-        ),
+    let others = if plan.services.is_empty() {
+        ""
+    } else {
+        "`catena ctl svc ls` lists further services.\n"
     };
 
     format!(
         "\n{}{others}\n{subject} are ready. Try:\n\n{examples}\nCtrl-C stops {}; run the same command to start again with the same data.",
-        run::report::table(&rows(plan, &members, removed)),
+        tables(&processes(plan, &members, removed)),
         match plan.store {
             StoreKind::External(_) => "the services",
             StoreKind::Catena | StoreKind::Etcd(_) => "the cluster",
@@ -180,7 +175,7 @@ fn started(plan: &Plan) -> Vec<&'static dyn Module> {
 }
 
 /// Whether the table shows the addresses of a service: it does if they are fixed by default.
-fn has_column(module: &dyn Module) -> bool {
+fn is_in_table(module: &dyn Module) -> bool {
     module.port_flag().is_some_and(|flag| flag.default != 0)
 }
 
@@ -199,36 +194,59 @@ fn running_services<'a>(
         .map(|(_, services)| services)
 }
 
-/// One row per process. Services that run in a member's process are in the member's row.
-fn rows(plan: &Plan, members: &[&MemberSpec], removed: &[String]) -> Vec<Vec<String>> {
+/// The titles, and then the cells of each process. Services in a member's process are among its cells.
+fn processes(plan: &Plan, members: &[&MemberSpec], removed: &[String]) -> Vec<Vec<String>> {
     let started = started(plan);
-    let columns = || {
+    let shown = || {
         started
             .iter()
             .enumerate()
-            .filter(|(_, module)| has_column(**module))
+            .filter(|(_, module)| is_in_table(**module))
     };
 
-    let none = || "-".to_owned();
-    let row = |first: [String; 3], services: Option<&ServiceSpec>, log: &Path| {
-        let urls = columns().map(|(index, _)| services.map_or_else(none, |own| own.url(index)));
-        let cells = first.into_iter().chain(urls);
-        cells.chain([log.display().to_string()]).collect()
+    let cells = |first: [String; 3], services: Option<&ServiceSpec>, log: &Path| {
+        let urls = shown().map(|(index, _)| services.map(|own| own.url(index)).unwrap_or_default());
+        let log = log.file_name().unwrap_or_default().display().to_string();
+        first.into_iter().chain(urls).chain([log]).collect()
     };
 
     let mut titles = ["PROCESS", "CLIENTS", "PEERS"].map(str::to_owned).to_vec();
-    titles.extend(columns().map(|(_, module)| module.title().to_uppercase()));
+    titles.extend(shown().map(|(_, module)| module.title().to_uppercase()));
     titles.push("LOG".to_owned());
 
-    let mut rows = vec![titles];
+    let mut processes = vec![titles];
     let mut services = running_services(plan, removed);
     for member in members {
         let own = (plan.store == StoreKind::Catena).then(|| services.next());
         let first = [member.name.clone(), member.client_url(), member.peer_url()];
-        rows.push(row(first, own.flatten(), &member.log));
+        processes.push(cells(first, own.flatten(), &member.log));
     }
-    rows.extend(services.map(|own| row([own.name.clone(), none(), none()], Some(own), &own.log)));
-    rows
+    for own in services {
+        let first = [own.name.clone(), String::new(), String::new()];
+        processes.push(cells(first, Some(own), &own.log));
+    }
+    processes
+}
+
+/// Each process is a column, and three of them fit a terminal.
+fn tables(processes: &[Vec<String>]) -> String {
+    let Some((titles, processes)) = processes.split_first() else {
+        return String::new();
+    };
+
+    let table = |group: &[Vec<String>]| {
+        let row = |index: usize| {
+            Vec::from_iter(
+                iter::once(titles)
+                    .chain(group)
+                    .map(|cells| cells[index].clone()),
+            )
+        };
+        let mut rows = Vec::from_iter((0..titles.len()).map(row));
+        rows.retain(|row| row[1..].iter().any(|cell| !cell.is_empty()));
+        run::report::table(&rows)
+    };
+    Vec::from_iter(processes.chunks(3).map(table)).join("\n")
 }
 
 pub(super) fn stopping(stop: StopLevel, request: StopRequest) -> String {

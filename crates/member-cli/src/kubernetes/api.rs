@@ -208,7 +208,11 @@ mod tests {
         for (status, is_retried) in [(429, true), (503, true), (403, false), (404, false)] {
             let response = Response::builder().status(status).body("no JSON".into());
             let error = read_json(&response.unwrap()).unwrap_err();
-            assert_eq!(error.is_worth_a_retry(Patience::Limited), is_retried, "{error}");
+            assert_eq!(
+                error.is_worth_a_retry(Patience::Limited),
+                is_retried,
+                "{error}"
+            );
         }
 
         let absent = ApiError::from(Error::Connect("refused".into()));
@@ -216,7 +220,7 @@ mod tests {
         assert!(!absent.is_worth_a_retry(Patience::Limited));
     }
 
-#[test]
+    #[test]
     fn only_an_ipv6_address_gets_brackets() {
         for (host, expected) in [
             ("10.96.0.1", "https://10.96.0.1:443"),

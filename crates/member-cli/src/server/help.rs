@@ -17,7 +17,7 @@ pub fn help_text() -> String {
   {PROGRAM} server --version
     Show the version.
 
-  {PROGRAM} server -h | --help
+  {PROGRAM} server --help
     Show this help.
 
   {PROGRAM} server --config-file

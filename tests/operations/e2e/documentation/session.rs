@@ -237,12 +237,14 @@ impl Session {
 
 /// Reads the ports of the members from the table that `catena up` prints.
 fn member_ports(printed: &str) -> Vec<[u16; 2]> {
-    let rows = printed.lines().filter(|line| line.starts_with("infra"));
-    rows.filter_map(|row| {
-        let mut urls = row.split_whitespace().filter(|word| word.contains("://"));
-        Some([port(urls.next()?)?, port(urls.next()?)?])
-    })
-    .collect()
+    let ports = |title: &'static str| {
+        let rows = printed.lines().filter(move |line| line.starts_with(title));
+        rows.flat_map(str::split_whitespace).filter_map(port)
+    };
+    ports("CLIENTS")
+        .zip(ports("PEERS"))
+        .map(Into::into)
+        .collect()
 }
 
 /// The port at the end of a URL.

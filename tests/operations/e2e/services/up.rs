@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use framework::{RunningTool, Target, Tool, free_port_range};
+use framework::{RunningTool, Tool, free_port_range};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::timeout;
 
@@ -128,7 +128,7 @@ async fn printed_commands_trust_the_certificate(f: &Fixture<'_>) -> Result<()> {
 
     let dir = tempfile::tempdir()?;
     let (running, _gateway) = start(dir.path(), &flags).await?;
-    let printed = running.output();
+    let printed = running.output().replace("\\\n", "");
     let lines = printed.lines().map(str::trim);
     let commands: Vec<&str> = lines.filter(|line| line.starts_with("curl ")).collect();
     ensure!(commands.len() == 5, "{printed}");
@@ -165,7 +165,7 @@ async fn printed_commands_log_in(f: &Fixture<'_>) -> Result<()> {
     }
 
     let (running, _gateway) = start(dir.path(), &flags).await?;
-    let printed = running.output();
+    let printed = running.output().replace("\\\n", "");
     let line = |part: &str| {
         let mut lines = printed.lines().map(str::trim);
         let found = lines.find(|line| line.contains(part));
@@ -173,9 +173,7 @@ async fn printed_commands_log_in(f: &Fixture<'_>) -> Result<()> {
     };
 
     let shell = |command: &str| Tool::new("/bin/sh".into()).run(&["-c", command])?.ok();
-    let program = Target::Catena.program()?;
-    let create = line("ctl auth put")?.replace("catena", &program.display().to_string());
-    ensure!(shell(&create)?.starts_with("alice: saved"));
+    ensure!(shell(line("ctl auth put")?)?.starts_with("alice: saved"));
 
     let answer: serde_json::Value = serde_json::from_str(&shell(line("/auth/login")?)?)?;
     let token = answer["data"]["access_token"].as_str();
