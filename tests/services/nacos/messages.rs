@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-/// Ids, times and texts, which need only have the same type. docs/services/nacos.md lists the differences.
+/// Ids, times and texts, which need only have the same type. docs/reference/nacos.md lists the differences.
 const OWN_VALUES: &str = "id instanceId requestId connectionId message cacheMillis createIp srcIp extInfo \
     lastRefTime lastModified lastModifiedTime createdTime createTime modifyTime";
 

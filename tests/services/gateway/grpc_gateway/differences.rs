@@ -9,7 +9,7 @@ use super::{
     outcome,
 };
 
-const DOCUMENTATION: &str = include_str!("../../../../docs/gateway/rest-to-grpc.md");
+const DOCUMENTATION: &str = include_str!("../../../../docs/reference/gateway-differences.md");
 
 /// The name of a difference, a request that shows it, and the status and a part of Catena's response.
 type Example = (&'static str, Request, u16, &'static str);

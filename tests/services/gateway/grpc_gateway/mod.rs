@@ -2,7 +2,7 @@
 //!
 //! - [`requests`] generates requests from a seed. Both gateways must respond alike.
 //! - [`outcome`] compares responses, apart from the differences that all responses have.
-//! - [`differences`] has an example of each difference that `docs/gateway/rest-to-grpc.md` lists.
+//! - [`differences`] has an example of each difference that `docs/reference/gateway-differences.md` lists.
 //! - [`guards`]: what clients and web pages cannot do through Catena.
 //!
 //! `CATENA_SEED` selects other requests.

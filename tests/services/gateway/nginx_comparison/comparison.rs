@@ -152,7 +152,7 @@ fn compare(expected: &Message, found: &Message) -> Vec<String> {
 
 /// The first column of the table in the documentation.
 fn documented_differences() -> BTreeSet<&'static str> {
-    let page = include_str!("../../../../docs/gateway/routes.md");
+    let page = include_str!("../../../../docs/reference/gateway-differences.md");
     let (_, section) = page.split_once("## Differences from nginx").unwrap();
     let rows = section.lines().skip_while(|line| !line.starts_with("|---"));
     let cells = rows.skip(1).map_while(|row| row.split('|').nth(1));

@@ -2,7 +2,7 @@
 //! compares the requests that the service gets and the responses that the client gets.
 //!
 //! - [`cases`] generates requests and responses;
-//! - [`differences`] has the differences that are allowed, which `docs/gateway/routes.md` lists.
+//! - [`differences`] has the differences that are allowed, which `docs/reference/gateway-differences.md` lists.
 
 mod cases;
 mod comparison;
