@@ -85,6 +85,10 @@ impl Failures {
 
     /// Adds the lasting failures to the findings, and the advice of checks to all findings.
     pub(super) fn add_to(&self, findings: &mut BTreeMap<AlertKey, Finding>, clock: Clock) {
+        // A forecast lasts for a bucket, and so can outlive the report that it is based on. Only the check
+        // says whether the certificate is renewed in time, and to which member it belongs.
+        findings.retain(|key, _| key.0 != AlertKind::Certificate || self.checks.contains_key(key));
+
         let latest_ms = clock.ago(PATIENCE).min(clock.now_ms - PATIENCE_MS_MIN);
         for (key, check) in &self.checks {
             if let Some(&onset_ms) = self.since_ms.get(key).filter(|it| **it <= latest_ms) {
@@ -152,5 +156,38 @@ impl Failures {
     fn is_member(&self, name: &str) -> bool {
         self.checks
             .contains_key(&(AlertKind::Member, STORE.to_owned(), name.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificate_raises_no_alert_when_its_reports_have_just_ended() {
+        let clock = Clock {
+            now_ms: 1,
+            bucket_ms: 1,
+        };
+        let place = ("shop", "a");
+        for (checks, expected) in [
+            (vec![Check::certificate(place, 60.0, 1)], 1),
+            (Vec::new(), 0),
+        ] {
+            let mut findings = BTreeMap::new();
+            Finding::new(
+                clock,
+                AlertKind::Certificate,
+                place,
+                Signal::Check,
+                Vec::new(),
+            )
+            .add_to(&mut findings);
+
+            let mut failures = Failures::default();
+            failures.sample(checks, Vec::new(), clock);
+            failures.add_to(&mut findings, clock);
+            assert_eq!(findings.len(), expected);
+        }
     }
 }
