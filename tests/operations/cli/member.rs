@@ -32,11 +32,15 @@ impl Member {
 
     /// The flag for a cluster of these members.
     pub(crate) fn initial_cluster(members: &[Self]) -> String {
-        let entry = |member: &Self| format!("{}=http://127.0.0.1:{}", member.name, member.peer_port);
-        format!("--initial-cluster={}", Vec::from_iter(members.iter().map(entry)).join(","))
+        let entry =
+            |member: &Self| format!("{}=http://127.0.0.1:{}", member.name, member.peer_port);
+        format!(
+            "--initial-cluster={}",
+            Vec::from_iter(members.iter().map(entry)).join(",")
+        )
     }
 
-pub(crate) fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let client = format!("http://127.0.0.1:{}", self.client_port);
         let peer = format!("http://127.0.0.1:{}", self.peer_port);
         let mut command = catena();

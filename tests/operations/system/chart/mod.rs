@@ -13,7 +13,7 @@ pub(crate) fn add(suite: &mut Suite) {
     for case in [
         "chart_heals_scales_and_restores",
         "releases_keep_their_names_and_passwords",
-"manifests_share_the_design_of_the_chart",
+        "manifests_share_the_design_of_the_chart",
     ] {
         suite.add(format!("chart::{case}"), move || run(case));
     }

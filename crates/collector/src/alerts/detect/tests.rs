@@ -339,13 +339,21 @@ fn alert_from_before_the_members_were_known_ends_with_its_member() {
     let mut system = warm(13);
     let expiry = (system.now_ms / 1000 + 86_400) as f64;
     let labels = [("service", "gateway")];
-    system.gauges = vec![gauge("catena_certificate_expiry_timestamp_seconds", &labels, expiry)];
+    system.gauges = vec![gauge(
+        "catena_certificate_expiry_timestamp_seconds",
+        &labels,
+        expiry,
+    )];
     system.run(1);
     assert_eq!(firing(&system), ["certificate a"]);
 
     // The certificate is renewed, and its machine is removed within the quiet time.
     system.gauges[0].value += 1e8;
-    system.checks = vec![Check::of_alert(AlertKind::Member, (super::finding::STORE, "a"), "")];
+    system.checks = vec![Check::of_alert(
+        AlertKind::Member,
+        (super::finding::STORE, "a"),
+        "",
+    )];
     system.run(2);
     system.checks.clear();
     system.dead = "gateway";
