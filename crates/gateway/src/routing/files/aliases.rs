@@ -43,7 +43,7 @@ pub(in crate::routing) fn aliases<B>(
     FileAliases(aliases)
 }
 
-/// Where symbolic links lead from a fileof a route, if that is another place.
+/// Where symbolic links lead from a file of a route, if that is another place.
 fn link_target(file: &Path, route: &RouteSettings) -> Option<PathBuf> {
     let folder = &route.folder()?.path;
     let resolved = file
