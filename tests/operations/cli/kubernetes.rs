@@ -104,6 +104,16 @@ fn security_and_settings_are_not_lost_or_ignored() {
             "settings.user.database = 'sqlite:u.db'",
             "would lose",
         ),
+        (
+            "--settings s",
+            "settings.queue.url = 'sqlite:q.db'",
+            "would lose",
+        ),
+        (
+            "--settings s",
+            "settings.order.shards = ['sqlite:s.db']",
+            "would lose",
+        ),
     ] {
         fs::write(dir.path().join("s"), settings).unwrap();
         let printed = run(flags);

@@ -127,6 +127,13 @@ impl OwnSettings {
             }
         }
 
+        for name in ["queue.url", "order.shards"] {
+            ensure!(
+                !self.text(name).is_some_and(|urls| urls.contains("sqlite:")),
+                "{name}: a pod would lose a SQLite file, so use a database server"
+            );
+        }
+
         let is_given = |name| self.values.get(name).is_some();
         ensure!(
             !is_given("auth") || self.text("auth").is_some() || self.is_on("insecure"),
