@@ -27,19 +27,22 @@ async fn commands_printed_by_dev_work(f: &Fixture<'_>) -> Result<()> {
         &grpc,
     ];
 
-    let running = catena()?.spawn(&ports)?;
+    // The examples depend on the installed programs.
+    let etcdctl = f.release.programs()?.etcdctl;
+    let grpcurl = grpcurl()?;
+    let path = path_with(etcdctl.parent().into_iter().chain(grpcurl.as_deref()))?;
+
+    let running = catena()?.env("PATH", &path).spawn(&ports)?;
     let printed = running.wait_for_output("/registry/v1/").await?;
+    // A long command continues on further lines.
+    let printed = printed.replace("\\\n", "");
     let (_, seconds) = printed
         .split_once("(after ")
         .context("no start-up time in the output")?;
     let _took: f64 = seconds.split(' ').next().unwrap_or_default().parse()?;
     wait_ready(&format!("127.0.0.1:{rest}")).await?;
 
-    let etcdctl = f.release.programs()?.etcdctl;
-    let etcdctl = etcdctl
-        .parent()
-        .context("the path of etcdctl has no parent")?;
-    let shell = shell_with(&[etcdctl])?;
+    let shell = Tool::new("/bin/sh".into()).env("PATH", &path);
     let run_printed = |begin: &str| -> Result<ToolOutput> {
         let line = printed
             .lines()
@@ -64,14 +67,8 @@ async fn commands_printed_by_dev_work(f: &Fixture<'_>) -> Result<()> {
         ensure!(output.contains(answer), "{begin}: {output}");
     }
 
-    if let Some(directory) = grpcurl()? {
-        let shell = shell_with(&[&directory])?;
-        let line = printed
-            .lines()
-            .find(|line| line.trim().starts_with("grpcurl"));
-        let output = shell
-            .run(&["-c", line.context("the output has no grpcurl command")?])?
-            .ok()?;
+    if grpcurl.is_some() {
+        let output = run_printed("grpcurl")?.ok()?;
         ensure!(output.contains(r#""name": "Alice""#), "{output}");
     }
 
@@ -80,13 +77,15 @@ async fn commands_printed_by_dev_work(f: &Fixture<'_>) -> Result<()> {
     Ok(())
 }
 
-/// A shell with additional directories in its PATH.
-fn shell_with(directories: &[&Path]) -> Result<Tool> {
+/// The value of PATH with additional directories.
+fn path_with<'a>(directories: impl Iterator<Item = &'a Path>) -> Result<String> {
     let path = env::var_os("PATH").unwrap_or_default();
-    let directories = directories.iter().map(|directory| directory.to_path_buf());
-    let path = env::join_paths(directories.chain(env::split_paths(&path)))?;
-    let path = path.to_str().context("the path is UTF-8")?;
-    Ok(Tool::new("/bin/sh".into()).env("PATH", path))
+    let path = env::join_paths(
+        directories
+            .map(Path::to_owned)
+            .chain(env::split_paths(&path)),
+    )?;
+    path.into_string().ok().context("the path is not UTF-8")
 }
 
 /// The directory of grpcurl. If it is not installed, reports the skipped check and returns `None`.
