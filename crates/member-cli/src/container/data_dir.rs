@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Result, bail};
 
-use super::volumes::Volumes;
+use super::volumes::{Purpose, Volumes};
 
 /// Where stores are within a volume, if their folder has no member's name.
 const USUAL_PLACES: [&str; 4] = ["", "data", "etcd", "etcd/data"];
@@ -33,7 +33,7 @@ pub(super) fn choose(member: &Member<'_>, volumes: &Volumes) -> Result<PathBuf> 
     let own_folder = format!("{}.etcd", member.name);
     let mut own = BTreeSet::new();
     let mut all = BTreeSet::new();
-    for volume in volumes.for_data() {
+    for volume in volumes.with_purpose(Purpose::Data) {
         own.extend(stores_at(&volume.path, &[&own_folder]));
         own.extend(stores_at(&volume.path, &USUAL_PLACES));
         all.extend(stores_within(&volume.path));
@@ -51,15 +51,22 @@ pub(super) fn choose(member: &Member<'_>, volumes: &Volumes) -> Result<PathBuf> 
     if volumes.keeps(&member.default_dir) {
         return Ok(member.default_dir.clone());
     }
-    let mounted = volumes.for_data().filter(|volume| !volume.is_anonymous);
+    let mounted = volumes
+        .with_purpose(Purpose::Data)
+        .filter(|volume| !volume.is_anonymous);
     let volume = only(
         mounted.map(|volume| volume.path.clone()).collect(),
         "volumes",
     )?;
-    Ok(volume.map_or_else(
-        || member.default_dir.clone(),
-        |volume| volume.join(own_folder),
-    ))
+    if let Some(volume) = volume {
+        return Ok(volume.join(own_folder));
+    }
+
+    refuse_to_hide(
+        &member.default_dir,
+        stores_in_unknown_volumes(volumes).collect(),
+    )?;
+    Ok(member.default_dir.clone())
 }
 
 /// Fails if a new store in the given directory would hide an existing one. A folder beside a store in
@@ -78,11 +85,23 @@ pub(super) fn check(data_dir: &Path, volumes: &Volumes) -> Result<()> {
     );
     if !volumes.keeps(data_dir) {
         let others = volumes
-            .for_data()
+            .with_purpose(Purpose::Data)
             .filter(|volume| !data_dir.starts_with(&volume.path));
         hidden.extend(others.flat_map(|volume| stores_within(&volume.path)));
+        hidden.extend(stores_in_unknown_volumes(volumes));
     }
+    refuse_to_hide(data_dir, hidden)
+}
 
+/// In these volumes, an unreadable folder does not count as a store.
+fn stores_in_unknown_volumes(volumes: &Volumes) -> impl Iterator<Item = PathBuf> {
+    volumes
+        .with_purpose(Purpose::Unknown)
+        .flat_map(|volume| stores_within(&volume.path))
+        .filter(|store| store.join("member/wal").is_dir())
+}
+
+fn refuse_to_hide(data_dir: &Path, hidden: BTreeSet<PathBuf>) -> Result<()> {
     match hidden.first() {
         Some(store) => bail!(
             "{} has no store, but {} has one: set --data-dir to that folder, or move it away to begin with an empty store",
@@ -153,12 +172,39 @@ mod tests {
         }
     }
 
+    #[test]
+    fn store_in_an_unusual_volume_is_reported() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("disk1");
+        let store = path.join("a.etcd");
+        let volumes = Volumes(vec![Volume {
+            path,
+            is_anonymous: false,
+            purpose: Purpose::Unknown,
+        }]);
+        let member = Member {
+            name: "a",
+            default_dir: root.path().join("data/a.etcd"),
+            is_alone: true,
+        };
+        assert_eq!(choose(&member, &volumes).unwrap(), member.default_dir);
+
+        fs::create_dir_all(store.join("member/wal")).unwrap();
+        let error = choose(&member, &volumes).unwrap_err();
+        assert!(
+            error.to_string().contains("disk1/a.etcd has one"),
+            "{error}"
+        );
+        assert!(check(&member.default_dir, &volumes).is_err());
+        assert!(check(&store, &volumes).is_ok());
+    }
+
     fn try_layout(default_dir: &str, mount: &str, place: &str) {
         let root = tempfile::tempdir().unwrap();
         let volume = |name, is_anonymous| Volume {
             path: root.path().join(name),
             is_anonymous,
-            is_for_data: true,
+            purpose: Purpose::Data,
         };
         let volumes = Volumes(vec![volume("data", true), volume(mount, false)]);
         let member = Member {

@@ -1,4 +1,4 @@
-//! [`Volumes`]: the writable folders that are mounted in the container.
+//! [`Volumes`]: the folders that are mounted in the container.
 
 use std::{
     fs,
@@ -30,7 +30,16 @@ pub(super) struct Volume {
     pub(super) path: PathBuf,
     /// Whether Docker has created it for the image's `VOLUME`, because the user has mounted nothing there.
     pub(super) is_anonymous: bool,
-    pub(super) is_for_data: bool,
+    pub(super) purpose: Purpose,
+}
+
+/// What the path and the options of a volume say about its use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Data,
+    /// It is read-only or has an unusual path. A store in it is reported, but never chosen.
+    Unknown,
+    Other,
 }
 
 #[derive(Debug)]
@@ -54,8 +63,10 @@ impl Volumes {
         innermost.is_some_and(|volume| !volume.is_anonymous)
     }
 
-    pub(super) fn for_data(&self) -> impl Iterator<Item = &Volume> {
-        self.0.iter().filter(|volume| volume.is_for_data)
+    pub(super) fn with_purpose(&self, purpose: Purpose) -> impl Iterator<Item = &Volume> {
+        self.0
+            .iter()
+            .filter(move |volume| volume.purpose == purpose)
     }
 }
 
@@ -65,7 +76,7 @@ impl Volume {
         let [_, _, _, source, path, options, ..] = Vec::from_iter(line.split(' '))[..] else {
             return None;
         };
-        if path == "/" || !options.starts_with("rw") {
+        if path == "/" {
             return None;
         }
 
@@ -74,15 +85,23 @@ impl Volume {
         let mut names = source.trim_end_matches("/_data").rsplit('/');
         let is_anonymous = names.next().is_some_and(is_id) && names.next() == Some("volumes");
 
-        let is_for_data = DATA_ENDINGS.iter().any(|ending| path.ends_with(ending))
-            && !OTHER_USES.iter().any(|word| path.contains(word))
-            && !SYSTEM_FOLDERS
+        let has_other_use = OTHER_USES.iter().any(|word| path.contains(word))
+            || SYSTEM_FOLDERS
                 .iter()
                 .any(|folder| Path::new(path).starts_with(folder));
+        let has_data_path = DATA_ENDINGS.iter().any(|ending| path.ends_with(ending));
+        let purpose = if has_other_use {
+            Purpose::Other
+        } else if has_data_path && options.starts_with("rw") {
+            Purpose::Data
+        } else {
+            Purpose::Unknown
+        };
+
         Some(Self {
             path: path.replace("\\040", " ").into(),
             is_anonymous,
-            is_for_data,
+            purpose,
         })
     }
 }
@@ -95,19 +114,20 @@ mod tests {
     fn volumes_are_told_apart() {
         let anonymous = format!("/var/lib/docker/volumes/{}/_data", "0f".repeat(32));
         for (source, mount, expected) in [
-            (anonymous.as_str(), "/data rw", Some((true, true))),
+            (anonymous.as_str(), "/data rw", Some((true, Purpose::Data))),
             (
                 "/var/lib/docker/volumes/shop/_data",
                 "/etcd-data rw,relatime",
-                Some((false, true)),
+                Some((false, Purpose::Data)),
             ),
-            ("/srv", "/etc/etcd rw", Some((false, false))),
-            ("/srv", "/backups/etcd rw", Some((false, false))),
-            ("/srv", "/etcd ro", None),
+            ("/srv", "/etc/etcd rw", Some((false, Purpose::Other))),
+            ("/srv", "/backups/etcd rw", Some((false, Purpose::Other))),
+            ("/srv", "/etcd ro", Some((false, Purpose::Unknown))),
+            ("/srv", "/mnt/disk1 rw", Some((false, Purpose::Unknown))),
             ("/", "/ rw", None),
         ] {
             let volume = Volume::parse(&format!("7 6 254:0 {source} {mount} - ext4 /dev/vda rw"));
-            let found = volume.map(|volume| (volume.is_anonymous, volume.is_for_data));
+            let found = volume.map(|volume| (volume.is_anonymous, volume.purpose));
             assert_eq!(found, expected, "{mount}");
         }
     }
