@@ -18,7 +18,7 @@ pub struct Options {
     /// Give the store TLS and a password; this cannot change later
     #[arg(long)]
     pub(super) secure: bool,
-    /// File with `settings` and `database`, as in cluster.toml; the pods also get the folder `files` beside it
+    /// File with `settings` and `database`, as in cluster.toml; the pods get the files that it names from the folder `files` beside it
     #[arg(long, value_name = "FILE")]
     pub(super) settings: Option<PathBuf>,
     /// Leave the user and group ids of the pods to the cluster, as OpenShift requires
