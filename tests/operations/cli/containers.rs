@@ -118,3 +118,33 @@ fn added_member_gets_its_place_with_a_long_election_timeout() {
 
     assert!(!succeed(&mut members[1].etcdctl(&["member", "list"])).contains("unstarted"));
 }
+
+#[test]
+fn variable_that_asks_for_authentication_leaves_no_store_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = framework::free_port_range(2);
+    let half_open = format!(
+        "server --cert-file=a.pem --key-file=a.key --trusted-ca-file=ca.pem --client-cert-auth \
+         --listen-client-urls=https://127.0.0.1:{port},http://0.0.0.0:{} \
+         --advertise-client-urls=https://127.0.0.1:{port}",
+        port + 1
+    );
+
+    for (command, name, value) in [
+        (half_open.as_str(), "ALLOW_NONE_AUTHENTICATION", "no"),
+        ("up", "ALLOW_NONE_AUTHENTICATION", "no"),
+        ("up", "ETCD_ROOT_PASSWORD", "correct-horse"),
+        ("up", "ETCD_ROOT_PASSWORD_FILE", "password"),
+    ] {
+        let refused = output(
+            crate::catena()
+                .args(command.split(' '))
+                .env(name, value)
+                .current_dir(&dir),
+        );
+        assert!(
+            !refused.status.success() && stderr(&refused).contains(name),
+            "{refused:?}"
+        );
+    }
+}

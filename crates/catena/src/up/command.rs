@@ -3,7 +3,8 @@
 
 use std::{collections::HashMap, path::PathBuf, process::ExitCode};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use catena_member_cli::container;
 use futures_util::FutureExt;
 use tokio::{
     sync::{mpsc, watch},
@@ -85,6 +86,15 @@ pub(crate) struct UpOptions {
 
 /// Runs the cluster until a signal, then stops it.
 pub(crate) fn main(options: UpOptions) -> Result<ExitCode> {
+    if options.etcd.is_none()
+        && let Some(variable) = container::authentication_variable()
+    {
+        bail!(
+            "{variable} asks for a password, which the store of `catena up` cannot have: \
+             remove the variable, or use `catena server` or `catena cluster init`"
+        );
+    }
+
     let plan = Plan::new(&options)?;
     plan.check_ports()?;
     plan.prepare()?;

@@ -50,11 +50,25 @@ pub(crate) fn is_allowed_to_be_open() -> bool {
     is_yes(ALLOW_OPEN)
 }
 
+/// The name of a variable that asks for authentication, if one is set.
+pub fn authentication_variable() -> Option<&'static str> {
+    if is_forbidden_to_be_open() {
+        return Some(ALLOW_OPEN);
+    }
+    [root_password::VARIABLE, root_password::FILE_VARIABLE]
+        .into_iter()
+        .find(|name| is_set(name))
+}
+
+fn is_forbidden_to_be_open() -> bool {
+    is_set(ALLOW_OPEN) && !is_yes(ALLOW_OPEN)
+}
+
 /// Fails if a variable forbids a store without authentication.
 pub(crate) fn check_may_be_open() -> Result<()> {
     ensure!(
-        !is_set(ALLOW_OPEN) || is_yes(ALLOW_OPEN),
-        "{ALLOW_OPEN} asks for authentication: set {}, or set {ALLOW_OPEN}=yes",
+        !is_forbidden_to_be_open(),
+        "{ALLOW_OPEN} asks for authentication: set {}, require client certificates on every port, or set {ALLOW_OPEN}=yes",
         root_password::VARIABLE
     );
     Ok(())

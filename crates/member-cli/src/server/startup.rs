@@ -46,7 +46,8 @@ pub async fn start(settings: ServerSettings) -> Result<Member, StartFailure> {
     check_data_dir(&settings)?;
 
     let root_password = root_password::read(settings.root_password_file.as_deref())?;
-    if root_password.is_none() && !settings.tls.verifies_clients() {
+    let requires_certificates = settings.tls.verifies_clients() && open_ports.clients.is_none();
+    if root_password.is_none() && !requires_certificates {
         container::check_may_be_open()?;
     }
 
