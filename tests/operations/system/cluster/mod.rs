@@ -1,6 +1,6 @@
 //! The commands of `docs/operations/secure-cluster.md`, on three network namespaces, with faults between them.
 //!
-//! `tests/run system quiet_for_ten_minutes` runs only if it is named.
+//! `tests/run system quiet_for_ten_minutes` and `upgrade_under_load` run only if they are named.
 
 mod audit;
 mod fault_runs;
@@ -9,6 +9,7 @@ mod guards;
 mod own_site;
 mod site;
 mod unattended;
+mod upgrade;
 
 use std::{env, thread, time::Duration};
 
@@ -40,7 +41,17 @@ pub(crate) fn add(suite: &mut Suite) {
         run_without_cluster(Orders::Sqlite, own_site::follow)
     });
     add("is_secure_and_grows", || run(Orders::Sqlite, guards::check));
-    if env::args().any(|argument| argument.contains("quiet_for_ten_minutes")) {
+
+    let is_named = |name| env::args().any(|argument| argument.contains(name));
+    if is_named("upgrade_under_load") {
+        add("upgrade_under_load", || {
+            let previous = framework::programs::previous_release()?;
+            run_without_cluster(Orders::Sqlite, async move |site| {
+                upgrade::follow(site, &previous).await
+            })
+        });
+    }
+    if is_named("quiet_for_ten_minutes") {
         add("quiet_for_ten_minutes", || run(Orders::Sqlite, stay_quiet));
     }
 }

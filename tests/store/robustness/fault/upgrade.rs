@@ -1,14 +1,14 @@
 //! A cluster of the previous release that is upgraded member by member.
 
-use std::{
-    path::PathBuf,
-    process::{Command, Stdio},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Result, ensure};
 use catena_api::etcd::etcdserverpb as pb;
-use framework::{Member, wait_until};
+use framework::{
+    Member,
+    programs::{earlier_release, previous_release},
+    wait_until,
+};
 
 use super::{Fault, fault};
 use crate::testbed::Testbed;
@@ -34,26 +34,8 @@ const CHECKS: [&str; 3] = [
 /// Time limit for a line in a log, and for a change of the leader.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn previous_release() -> Result<PathBuf> {
-    build("8333ee83")
-}
-
 fn release_of_level_0() -> Result<PathBuf> {
-    build("e09f6dc")
-}
-
-/// Builds a release, and returns its program.
-fn build(commit: &str) -> Result<PathBuf> {
-    // Concurrent runs would build in the same directory.
-    static BUILDING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
-    let _building = BUILDING.lock();
-    let script = framework::root().join("tests/upgrade/build-release");
-    let built = Command::new(script)
-        .arg(commit)
-        .stderr(Stdio::inherit())
-        .output()?;
-    ensure!(built.status.success(), "cannot build {commit}");
-    Ok(String::from_utf8(built.stdout)?.trim_end().into())
+    earlier_release("e09f6dc")
 }
 
 async fn upgrade(testbed: &mut Testbed) -> Result<()> {

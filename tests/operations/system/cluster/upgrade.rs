@@ -1,0 +1,156 @@
+//! The steps of "Upgrading", under load, on a cluster that the previous release has created.
+
+use std::{collections::HashSet, fs, path::Path};
+
+use anyhow::{Context, Result, ensure};
+use framework::catena_binary;
+
+use super::site::{CURL, Site, blocks};
+use crate::poll;
+
+const HOSTS: [&str; 3] = ["10.0.0.1", "10.0.0.2", "10.0.0.3"];
+
+/// The machine of the page's own program.
+const SHOP_HOST: &str = "10.0.0.2";
+
+/// What `upgrade-load` writes.
+const KINDS: [&str; 3] = ["keys", "users", "orders"];
+
+/// After each step, this many further writes of each kind must succeed.
+const WRITES_PER_STEP: usize = 50;
+
+/// The previous release has signed this token.
+const WITH_TOKEN: &str = "--oauth2-bearer $(cat token)";
+
+/// No acknowledged write is lost, and every mix of the two releases takes writes.
+pub(super) async fn follow(site: &Site, previous: &Path) -> Result<()> {
+    create_old_cluster(site, previous).await?;
+    let load = framework::root().join("tests/operations/system/cluster/upgrade-load");
+    site.succeeds(&format!(
+        "'{}' {} >load.out 2>&1 &",
+        load.display(),
+        HOSTS.join(" ")
+    ))?;
+    wait_for_writes(site).await?;
+
+    site.succeeds("catena backup before.tar.gz")?;
+    install(site, &catena_binary(), "bin")?;
+    site.succeeds("catena cluster update")?;
+    for host in HOSTS {
+        install(site, &catena_binary(), &format!("{host}.bin"))?;
+        copy_and_restart(site, host, "machines", "catena-member").await?;
+        site.wait_until_healthy().await?;
+        wait_for_writes(site).await?;
+    }
+    copy_and_restart(site, SHOP_HOST, "programs/shop", "catena-shop").await?;
+
+    site.wait_for_success("touch stop; test -e stopped").await?;
+    println!("{}", site.succeeds("wc -l acknowledged/* failed/*")?);
+    nothing_is_lost(site)?;
+    still_works(site).await
+}
+
+async fn create_old_cluster(site: &Site, previous: &Path) -> Result<()> {
+    install(site, previous, "old")?;
+    install(site, previous, "bin")?;
+    for host in HOSTS {
+        install(site, previous, &format!("{host}.bin"))?;
+        site.succeeds(&format!("echo PATH=$SITE/{host}.bin:$PATH >{host}.env"))?;
+    }
+
+    site.follow("Creating the cluster").await?;
+    site.wait_until_healthy().await?;
+    for host in HOSTS {
+        wait_until_unit_runs(site, host, "catena-member", previous).await?;
+    }
+    site.follow("Using the cluster").await?;
+
+    let folder = site.path(SHOP_HOST).join("opt");
+    fs::create_dir(&folder)?;
+    fs::write(folder.join("shop.py"), blocks("Your own programs")?[1])?;
+    site.follow("Your own programs").await?;
+
+    let admin = format!("{CURL} {WITH_TOKEN} https://10.0.0.1:8080/admin");
+    site.succeeds(&format!(
+        r#"catena ctl auth token buyer --scope admin --ttl 1h >token
+        {admin}/products/tea -X PUT --json '{{"name":"Tea","priceCents":450}}' &&
+        {admin}/products/tea/stock --json '{{"quantity":1000000}}' &&
+        {admin}/balances/buyer/deposits --json '{{"cents":1000000000}}'"#
+    ))?;
+    Ok(())
+}
+
+fn install(site: &Site, program: &Path, folder: &str) -> Result<()> {
+    let program = program.display();
+    site.succeeds(&format!(
+        "mkdir -p {folder}; ln -sf '{program}' {folder}/catena"
+    ))?;
+    Ok(())
+}
+
+async fn copy_and_restart(site: &Site, host: &str, folder: &str, unit: &str) -> Result<()> {
+    site.succeeds(&format!(
+        "scp -p catena-cluster/{folder}/{host}/* root@{host}:/etc/{unit}/ &&
+         ssh root@{host} 'systemctl daemon-reload && systemctl restart {unit}'"
+    ))?;
+    wait_until_unit_runs(site, host, unit, &catena_binary()).await
+}
+
+async fn wait_until_unit_runs(site: &Site, host: &str, unit: &str, program: &Path) -> Result<()> {
+    let program = program.display();
+    let command = format!("test /proc/$(cat {host}.{unit}.pid)/exe -ef '{program}'");
+    site.wait_for_success(&command).await.map(drop)
+}
+
+fn acknowledged(site: &Site, kind: &str) -> Vec<String> {
+    let text = fs::read_to_string(site.path("acknowledged").join(kind)).unwrap_or_default();
+    text.lines().map(str::to_owned).collect()
+}
+
+async fn wait_for_writes(site: &Site) -> Result<()> {
+    for (kind, before) in KINDS.map(|kind| (kind, acknowledged(site, kind).len())) {
+        let has_grown =
+            async || (acknowledged(site, kind).len() >= before + WRITES_PER_STEP).then_some(());
+        poll(&format!("new {kind}"), has_grown).await?;
+    }
+    Ok(())
+}
+
+fn nothing_is_lost(site: &Site) -> Result<()> {
+    for host in HOSTS {
+        let stored = site.succeeds(&format!(
+            "ETCDCTL_ENDPOINTS=https://{host}:2379 catena etcdctl get --prefix /load/"
+        ))?;
+        let stored: HashSet<&str> = stored.lines().collect();
+        for value in acknowledged(site, "keys") {
+            ensure!(stored.contains(value.as_str()), "{host} has lost {value}");
+        }
+    }
+
+    let get = |path: String| format!("{CURL} {WITH_TOKEN} https://10.0.0.1:8080{path}");
+    for user in acknowledged(site, "users") {
+        let (id, email) = user.split_once(' ').context("a user without an id")?;
+        site.prints(&get(format!("/users/{id}")), email)?;
+    }
+    for id in acknowledged(site, "orders") {
+        site.prints(&get(format!("/orders/{id}/events")), "CONFIRMED")?;
+    }
+    Ok(())
+}
+
+async fn still_works(site: &Site) -> Result<()> {
+    let login = r#"/auth/login --json '{"username":"alice","password":"secret"}'"#;
+    for host in HOSTS {
+        let gateway = format!("{CURL} https://{host}:8080");
+        site.prints(&format!("{gateway}{login}"), "access_token")?;
+        site.wait_for_text(&format!("{gateway}/shop {WITH_TOKEN}"), "open")
+            .await?;
+        site.prints(&format!("{gateway}/shop"), "error: 401")?;
+    }
+
+    site.succeeds("catena backup verify before.tar.gz")?;
+    site.succeeds("catena backup after.tar.gz")?;
+    site.wait_for_text("catena ctl reconcile --dry-run", "findings: 0,")
+        .await?;
+    site.wait_until_healthy().await
+}
