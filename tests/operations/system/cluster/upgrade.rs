@@ -1,4 +1,4 @@
-//! The steps of "Upgrading", under load, on a cluster that the previous release has created.
+//! The steps of "Upgrading" and "Rolling back", under load, on a cluster of the previous release.
 
 use std::{collections::HashSet, fs, path::Path};
 
@@ -33,21 +33,39 @@ pub(super) async fn follow(site: &Site, previous: &Path) -> Result<()> {
     ))?;
     wait_for_writes(site).await?;
 
-    site.succeeds("catena backup before.tar.gz")?;
+    site.succeeds("catena backup before.tar.gz && cp -a catena-cluster old-cluster")?;
     install(site, &catena_binary(), "bin")?;
     site.succeeds("catena cluster update")?;
-    for host in HOSTS {
-        install(site, &catena_binary(), &format!("{host}.bin"))?;
-        copy_and_restart(site, host, "machines", "catena-member").await?;
-        site.wait_until_healthy().await?;
-        wait_for_writes(site).await?;
-    }
-    copy_and_restart(site, SHOP_HOST, "programs/shop", "catena-shop").await?;
+    switch_machines(site, &catena_binary()).await?;
+    still_works(site).await?;
+
+    install(site, previous, "bin")?;
+    site.succeeds(
+        "catena cluster renew --dir old-cluster &&
+         cp -a old-cluster/machines old-cluster/programs catena-cluster",
+    )?;
+    switch_machines(site, previous).await?;
 
     site.wait_for_success("touch stop; test -e stopped").await?;
     println!("{}", site.succeeds("wc -l acknowledged/* failed/*")?);
     nothing_is_lost(site)?;
+    site.wait_for_text("catena ctl reconcile --dry-run", "findings: 0,")
+        .await?;
     still_works(site).await
+}
+
+/// Gives one machine after the other this release, and its folder.
+async fn switch_machines(site: &Site, program: &Path) -> Result<()> {
+    for host in HOSTS {
+        install(site, program, &format!("{host}.bin"))?;
+        copy_and_restart(site, host, "machines", "catena-member")?;
+        wait_until_unit_runs(site, host, "catena-member", program).await?;
+        site.wait_until_healthy().await?;
+        wait_for_writes(site).await?;
+    }
+
+    copy_and_restart(site, SHOP_HOST, "programs/shop", "catena-shop")?;
+    wait_until_unit_runs(site, SHOP_HOST, "catena-shop", program).await
 }
 
 async fn create_old_cluster(site: &Site, previous: &Path) -> Result<()> {
@@ -88,12 +106,12 @@ fn install(site: &Site, program: &Path, folder: &str) -> Result<()> {
     Ok(())
 }
 
-async fn copy_and_restart(site: &Site, host: &str, folder: &str, unit: &str) -> Result<()> {
+fn copy_and_restart(site: &Site, host: &str, folder: &str, unit: &str) -> Result<()> {
     site.succeeds(&format!(
         "scp -p catena-cluster/{folder}/{host}/* root@{host}:/etc/{unit}/ &&
          ssh root@{host} 'systemctl daemon-reload && systemctl restart {unit}'"
     ))?;
-    wait_until_unit_runs(site, host, unit, &catena_binary()).await
+    Ok(())
 }
 
 async fn wait_until_unit_runs(site: &Site, host: &str, unit: &str, program: &Path) -> Result<()> {
@@ -149,8 +167,6 @@ async fn still_works(site: &Site) -> Result<()> {
     }
 
     site.succeeds("catena backup verify before.tar.gz")?;
-    site.succeeds("catena backup after.tar.gz")?;
-    site.wait_for_text("catena ctl reconcile --dry-run", "findings: 0,")
-        .await?;
+    site.succeeds("catena backup after.tar.gz && rm after.tar.gz")?;
     site.wait_until_healthy().await
 }
