@@ -15,7 +15,7 @@ use crate::{Catena, modules, run::settings::all_settings};
 /// The settings that `-h` shows, with texts that fit into 80 columns. `--help` shows all.
 const SUMMARIES: [(&str, &str); 4] = [
     ("auth", "Require tokens, with these settings"),
-    ("language", "Language of errors: en or zh"),
+    ("language", "Errors in en or zh; follows LANG"),
     ("trace-sampling", "Share of traces to record"),
     ("trace-rate-max", "Most new traces per second"),
 ];

@@ -1,8 +1,9 @@
 //! The messages of `catena up`.
 
-use std::{iter, path::Path, time::Duration};
+use std::{iter, os::unix::process::ExitStatusExt, path::Path, time::Duration};
 
 use catena_app::module::{Examples, Module};
+use rustix::process::Signal;
 
 use super::{
     plan::Plan,
@@ -63,10 +64,11 @@ pub(super) fn event(plan: &Plan, event: &ProcessEvent) -> String {
                 seconds(*pause)
             )
         }
+        // After a clean shutdown, etcd ends itself with the signal that it has received.
         ProcessEvent::Stopped {
             name,
             status: Some(status),
-        } if !status.success() => {
+        } if !status.success() && status.signal() != Some(Signal::TERM.as_raw()) => {
             format!("{name} stopped ({status})")
         }
         ProcessEvent::Stopped { name, .. } => format!("{name} stopped"),

@@ -32,8 +32,8 @@ pub(crate) struct Command {
     /// it, the service's default layouts
     #[arg(long, value_name = "LAYOUTS")]
     layouts: Option<String>,
-    /// Services of go-zero or grpc naming that the service may discover, separated by commas; it
-    /// may always discover all other services
+    /// Services of other frameworks, such as go-zero, that the service may discover, separated by
+    /// commas; Catena's registry, /services/ and /microservices/ are always readable
     #[arg(long, value_name = "SERVICES")]
     discover: Vec<String>,
     /// Let the service read the documents of the application `auth`, for `--auth store`

@@ -20,7 +20,7 @@ pub(crate) enum DowngradeCommand {
         #[arg(value_name = "TARGET_VERSION")]
         version: Vec<String>,
     },
-    /// Start a downgrade
+    /// Not supported by Catena's members: start a downgrade of etcd
     Enable {
         #[arg(value_name = "TARGET_VERSION")]
         version: Vec<String>,
