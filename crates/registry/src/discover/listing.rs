@@ -249,10 +249,14 @@ impl Lister<'_> {
         let Some(Ok(original)) = service.as_str().strip_suffix(".rpc").map(ServiceName::new) else {
             return Ok(false);
         };
-        let originals = self.table(&original).await?.instances();
+
+        // An instance can come or leave between two reads, so the originals are read before and after.
+        let mut originals = self.table(&original).await?.instances().to_vec();
+        let instances = self.table(service).await?.instances();
+        originals.extend_from_slice(&self.table(&original).await?.instances());
+
         let endpoints = originals.iter().flat_map(|instance| &instance.endpoints);
         let addresses: BTreeSet<String> = endpoints.map(Endpoint::address).collect();
-        let instances = self.table(service).await?.instances();
         let mut endpoints = instances.iter().flat_map(|instance| &instance.endpoints);
         Ok(endpoints.all(|endpoint| addresses.contains(&endpoint.address())))
     }

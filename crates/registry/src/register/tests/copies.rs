@@ -6,7 +6,7 @@ use catena_client::{Kv, request};
 use rand::{SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use tokio::time::sleep;
 
-use super::fake_store::{FakeKv, FakeStore};
+use super::fake_store::{Availability, FakeKv, FakeStore};
 use crate::{
     Instance, Layout, Override, RegisterOptions, Registration, Registry, RegistryOptions, Status,
 };
@@ -131,4 +131,29 @@ async fn own_instances_and_ordinary_data_are_no_namesakes() {
     let _of_team = of_team.await.unwrap();
     assert_eq!(copies(&registry, "a").await, 0);
     assert_eq!(copies(&registry, "team").await, 1);
+}
+
+/// A listing takes many reads. An instance comes, and another leaves, between any two of them.
+#[tokio::test(start_paused = true)]
+async fn copies_are_never_listed_as_a_service() {
+    for seconds in (1..90).step_by(3) {
+        let (store, registry) = start();
+        let register = |id| registry.register_with_copies(user(id), options(&LAYOUTS));
+        let _staying = register("a").await.unwrap();
+        let leaving = register("b").await.unwrap();
+        store.0.set(Availability::Slow);
+
+        let change = async {
+            sleep(Duration::from_secs(seconds)).await;
+            store.0.set(Availability::Up);
+            leaving.deregister().await.unwrap();
+            register("c").await.unwrap()
+        };
+        let (listing, _new) = tokio::join!(registry.listing(), change);
+        assert_eq!(
+            listing.unwrap().services,
+            [user("a").service],
+            "after {seconds} s"
+        );
+    }
 }
