@@ -38,7 +38,7 @@ pub(super) struct Service {
 pub(super) struct RosterUpdate {
     pub(super) machines: String,
     /// The key of an instance that is up, and its revision. The update is valid while that key is
-    /// unchanged.
+    /// unchanged. `None` for a service of another framework.
     pub(super) witness: Option<(Bytes, i64)>,
 }
 

@@ -8,6 +8,9 @@
 //!
 //! A built-in service is no longer expected once the gateways leave it out, until it is up again.
 //!
+//! Services of other frameworks have their keys below a prefix of their own. Collectors of 0.5.0
+//! cannot see their instances, and would report them as lost during an upgrade.
+//!
 //! Gateways are not registered. Each has a record with a lease in the configuration centre, which
 //! stands for its registration here.
 
@@ -35,13 +38,13 @@ use crate::{KEY_ROOT, directory::Directory};
 /// How soon a new service of another framework is noticed, if only a search of the store finds it.
 const SEARCH_AGE_MAX: Duration = Duration::from_secs(60);
 
-fn prefix(namespace: &str) -> String {
-    format!("/{KEY_ROOT}/v1/{namespace}/services/")
+fn foreign_prefix(namespace: &str) -> String {
+    format!("/{KEY_ROOT}/v1/{namespace}/foreign-services/")
 }
 
 /// Adds a service to the roster, for collectors that cannot find it by themselves.
 pub async fn expect_service(kv: &dyn Kv, namespace: &str, name: &ServiceName) -> Result<()> {
-    let key = format!("{}{name}", prefix(namespace));
+    let key = format!("{}{name}", foreign_prefix(namespace));
     kv.put(request::put(key, "an unknown machine"))
         .await
         .map(drop)
@@ -52,6 +55,7 @@ pub async fn expect_service(kv: &dyn Kv, namespace: &str, name: &ServiceName) ->
 pub(crate) struct Roster {
     kv: Arc<dyn Kv>,
     prefix: String,
+    foreign_prefix: String,
     registry_prefix: String,
     gateway_prefix: String,
     omitted_key: String,
@@ -64,7 +68,8 @@ impl Roster {
         let namespace = app.namespace();
         Self {
             kv: app.kv(),
-            prefix: prefix(namespace),
+            prefix: format!("/{KEY_ROOT}/v1/{namespace}/services/"),
+            foreign_prefix: foreign_prefix(namespace),
             registry_prefix: format!("/registry/v1/{namespace}/"),
             gateway_prefix: format!("/config-listener/v1/{namespace}/{GATEWAY}/"),
             omitted_key: Offer::omitted_key(namespace),
@@ -74,8 +79,12 @@ impl Roster {
 
     /// Removes a service, until an instance of it is up again. Returns whether it was in the roster.
     pub(crate) async fn forget(&self, service: &str) -> Result<bool> {
-        let delete = request::delete(format!("{}{service}", self.prefix));
-        Ok(self.kv.delete_range(delete).await?.deleted > 0)
+        let mut deleted = 0;
+        for prefix in [&self.prefix, &self.foreign_prefix] {
+            let delete = request::delete(format!("{prefix}{service}"));
+            deleted += self.kv.delete_range(delete).await?.deleted;
+        }
+        Ok(deleted > 0)
     }
 
     /// Whether an instance of the service is up.
@@ -113,12 +122,14 @@ impl Roster {
     }
 
     async fn read(&self) -> catena_registry::Result<Listing> {
-        let (mut roster, registry, gateways, omitted) = try_join!(
+        let (mut roster, native, registry, gateways, omitted) = try_join!(
+            self.below(&self.foreign_prefix),
             self.below(&self.prefix),
             self.below(&self.registry_prefix),
             self.below_if_allowed(&self.gateway_prefix),
             self.below_if_allowed(&self.omitted_key)
         )?;
+        roster.extend(native);
         for (_, omitted) in omitted.iter().flatten() {
             drop_omitted(&mut roster, omitted);
         }
@@ -160,14 +171,21 @@ impl Roster {
                 continue;
             };
 
+            let (prefix, other_prefix) = if update.witness.is_some() {
+                (&self.prefix, &self.foreign_prefix)
+            } else {
+                (&self.foreign_prefix, &self.prefix)
+            };
+
             // A collector that is behind must not bring back a service that was removed since.
             let is_current = update
                 .witness
                 .map(|(key, revision)| request::modified_at(key, revision));
-            let put = request::put(format!("{}{name}", self.prefix), update.machines);
+            let put = request::put(format!("{prefix}{name}"), update.machines);
+            let delete = request::delete(format!("{other_prefix}{name}"));
             let txn = TxnRequest {
                 compare: Vec::from_iter(is_current),
-                success: vec![put.op()],
+                success: vec![put.op(), delete.op()],
                 failure: Vec::new(),
             };
             self.kv.txn(txn).await?;

@@ -21,6 +21,7 @@ use crate::{Case, fixture::Chain, gateway::items, poll};
 pub(crate) const CASES: &[Case] = &[
     case!(secure_cluster_reports_a_dead_member_and_a_lost_quorum),
     case!(lost_service_and_its_silence_outlive_the_collector),
+    case!(service_of_another_framework_is_expected_where_0_5_0_does_not_look),
     case!(each_alertmanager_has_our_silences_after_errors_and_restarts),
 ];
 
@@ -71,7 +72,11 @@ pub(crate) async fn notified(webhook: &Webhook, status: &str, part: &str) -> Res
 
 /// Waits until a collector has seen the service up.
 pub(crate) async fn expected(chain: &Chain, service: &str) -> Result<()> {
-    let key = format!("/observe/v1/default/services/{service}");
+    expected_below(chain, "services", service).await
+}
+
+async fn expected_below(chain: &Chain, folder: &str, service: &str) -> Result<()> {
+    let key = format!("/observe/v1/default/{folder}/{service}");
     let get = format!("etcdctl get {key} --endpoints={}", chain.store.endpoints());
     let is_stored = async || {
         chain
@@ -163,6 +168,32 @@ pub(super) fn add_collector(chain: &mut Chain, name: &str) -> Result<()> {
         "--collector-ttl=3s",
     ];
     chain.add_with(name, &["collector"], &flags)
+}
+
+async fn service_of_another_framework_is_expected_where_0_5_0_does_not_look(
+    chain: &mut Chain,
+) -> Result<()> {
+    let catena = Tool::new(catena_binary())
+        .env("CATENA_ENDPOINTS", &chain.store.endpoints())
+        .env("ETCDCTL_ENDPOINTS", &chain.store.endpoints());
+    catena
+        .run(&["etcdctl", "put", "/services/stock/1", "127.0.0.1:1"])?
+        .ok()?;
+    add_collector(chain, "first")?;
+    expected_below(chain, "foreign-services", "stock").await?;
+    let old_key = "/observe/v1/default/services/stock";
+    ensure!(catena.run(&["etcdctl", "get", old_key])?.ok()?.is_empty());
+
+    catena.run(&["etcdctl", "del", "/services/stock/1"])?.ok()?;
+    wait_for_status(&catena, 1, &["failure service stock"]).await?;
+
+    // A collector that is behind could record the service again.
+    chain.kill("first")?;
+    let forget = ["ctl", "alerts", "forget", "stock"];
+    catena.run(&forget)?.ok()?;
+    let refusal = catena.run(&forget)?.err()?;
+    ensure!(refusal.contains("no service stock"), "{refusal}");
+    Ok(())
 }
 
 async fn lost_service_and_its_silence_outlive_the_collector(chain: &mut Chain) -> Result<()> {
