@@ -12,6 +12,7 @@ use framework::http_request;
 use tokio::time::sleep;
 
 use super::{
+    report::Report,
     traffic::write,
     world::{GLOBAL, HOSTS, World, dig, store},
 };
@@ -35,6 +36,15 @@ enum Failure {
 }
 
 impl Failure {
+    fn title(self) -> &'static str {
+        match self {
+            Self::Cut => "the region loses all connections",
+            Self::Partition => "the region is cut off from the others, but not from clients",
+            Self::Loss(_) => "the region loses 50 to 90 % of its packets",
+            Self::KilledGateway => "the region's gateway is killed",
+        }
+    }
+
     fn begin(self, world: &mut World, host: usize) -> Result<()> {
         let others = ["1", "2", "3", "c"]
             .into_iter()
@@ -158,7 +168,8 @@ pub(super) async fn twenty_failures(world: &mut World) -> Result<()> {
         hasher.finish() % count
     };
 
-    let (mut writer, mut worst) = (1, (Duration::ZERO, Duration::ZERO));
+    let mut writer = 1;
+    let mut report = Report::default();
     for round in 1..=20 {
         let host = [writer, HOSTS[random(3) as usize]][random(2) as usize];
         let failures = [
@@ -180,21 +191,14 @@ pub(super) async fn twenty_failures(world: &mut World) -> Result<()> {
         println!(
             "{round:2}: {failure:?} of r{host}, writer r{writer}: DNS {dns:.1?}, client {client:.1?}"
         );
-        worst = (worst.0.max(dns), worst.1.max(client));
+        report.add(failure.title(), dns, client);
         failure.end(world, host)?;
         writer = world.wait_until_healthy(host).await?;
         world.traffic.handovers()?;
     }
 
-    let pauses = world.traffic.handovers()?;
-    println!("worst: DNS {:.1?}, client {:.1?}", worst.0, worst.1);
-    println!(
-        "{} writes, {} changes of the writer, with pauses of {:.1?} to {:.1?}",
-        world.traffic.count(),
-        pauses.len(),
-        pauses.iter().min().unwrap_or(&Duration::ZERO),
-        pauses.iter().max().unwrap_or(&Duration::ZERO),
-    );
+    println!("{} writes", world.traffic.count());
+    report.write(seed, world.traffic.handovers()?)?;
     last_region_is_found(world, writer).await
 }
 

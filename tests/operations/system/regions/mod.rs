@@ -5,6 +5,7 @@
 
 mod failures;
 mod operation;
+mod report;
 mod traffic;
 mod world;
 
