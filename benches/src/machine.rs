@@ -1,6 +1,7 @@
-//! The machine of a run and the latency of its disk.
+//! The circumstances of a run, with which every report begins.
 
 use std::{
+    env, fmt,
     fs::{self, File},
     io::Write,
     thread,
@@ -10,9 +11,9 @@ use std::{
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use crate::histogram::Histogram;
+use crate::{histogram::Histogram, program};
 
-/// The machine of a run.
+/// The machine, the program and the command of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Machine {
     /// Model name of the processor.
@@ -23,6 +24,12 @@ pub(crate) struct Machine {
     pub(crate) kernel: String,
     /// The measured commit of this repository.
     pub(crate) commit: String,
+    /// How the measured program was built.
+    #[serde(default)]
+    pub(crate) build: String,
+    /// The arguments of this program, without those that name files.
+    #[serde(default)]
+    pub(crate) command: String,
     /// Median time to append and `fdatasync` one block, in microseconds.
     pub(crate) fdatasync_us: f64,
 }
@@ -39,14 +46,49 @@ impl Machine {
             .trim_start_matches(['\t', ':', ' ']);
 
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")?;
+        let program::Origin { commit, build } = program::origin()?;
         Ok(Self {
             cpu: cpu.to_owned(),
             cores: thread::available_parallelism()?.get(),
             kernel: kernel.trim().to_owned(),
-            commit: framework::commit()?,
+            commit,
+            build,
+            command: command(),
             fdatasync_us: fdatasync()?.as_secs_f64() * 1e6,
         })
     }
+}
+
+impl fmt::Display for Machine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "Commit {}, {}. Written by `catena-benches {}`.",
+            self.commit, self.build, self.command
+        )?;
+        write!(
+            f,
+            "{} ({} cores, shared by servers and clients), Linux {}, append + fdatasync {:.0} µs.",
+            self.cpu, self.cores, self.kernel, self.fdatasync_us
+        )?;
+        if cfg!(debug_assertions) {
+            write!(f, "\n`catena-benches` itself was not a release build.")?;
+        }
+        Ok(())
+    }
+}
+
+fn command() -> String {
+    let mut kept = Vec::new();
+    for argument in env::args().skip(1) {
+        if !argument.contains('/') {
+            kept.push(argument);
+        } else if !argument.starts_with("--") {
+            // The path is the value of the flag before it.
+            kept.pop();
+        }
+    }
+    kept.join(" ")
 }
 
 /// Blocks that are written to measure the latency of the disk.

@@ -16,14 +16,14 @@
 //! - [`large_store`]: disk space and maintenance with gigabytes of data;
 //! - [`micro`]: the components of a request;
 //! - [`services`]: the gateway and the user service compared with minimal servers;
-//! - [`orders`]: the order chain and the SQL queue;
+//! - [`orders`]: the order chain;
 //! - [`soak`]: a mixed load on a whole system, which [`up`] starts;
 //! - [`collector`]: the collector under a stream of spans;
 //! - [`proxy`]: the gateway compared with nginx, HAProxy, Envoy and grpc-gateway;
 //! - [`mesh`]: the control plane of the mesh with many proxies;
 //! - [`nacos`]: clients of Nacos, on Catena and on Nacos;
 //! - [`causes`]: the ranking of the causes of incidents;
-//! - [`report`]: ratios, tables and plots.
+//! - [`report`]: ratios, tables and plots; [`summary`]: the goals, and the README's table and chart.
 //!
 //! Only results of the same run are comparable, because the speed of a shared machine varies by a
 //! factor of two within hours. Therefore no test asserts a duration.
@@ -66,6 +66,9 @@ mod proxy;
 mod services;
 mod soak;
 
+mod output;
+mod summary;
+
 mod command;
 
 use anyhow::Result;
@@ -101,7 +104,7 @@ enum Command {
     /// Three members under etcd's own `benchmark` tool, with and without TLS and a password, about
     /// 15 minutes; writes the report to benches/results
     EtcdBenchmark(EtcdBenchmark),
-    /// The CPU time of a put with and without the audit log
+    /// The CPU time of a put with and without the audit log; writes the report to benches/results
     Audit(Audit),
     /// Clients of the other members when the leader is killed or frozen, about 15 minutes; writes the
     /// report to benches/results
@@ -116,7 +119,7 @@ enum Command {
     /// Growth: many keys, watchers, connections and leases, large values, a long log, a member that
     /// catches up
     Growth(Growth),
-    /// Micro-benchmarks: log, apply, key index, event hub, encoding
+    /// Micro-benchmarks: log, apply, key index, event hub, encoding, the SQL queue
     Micro(Micro),
     /// Gateway and user service compared with minimal axum and tonic servers, about 2 minutes; writes
     /// the report to benches/results
@@ -124,7 +127,7 @@ enum Command {
     /// Gateway as a reverse proxy compared with nginx, HAProxy, Envoy and grpc-gateway, about 6
     /// minutes; writes the report to benches/results
     Proxy(Proxy),
-    /// Order chain of `catena up` and the SQL queue, about 12 minutes; writes the report to
+    /// Order chain of `catena up`, about 12 minutes; writes the report to
     /// benches/results
     Orders(Orders),
     /// Idle `catena up` compared with three idle members of etcd, about 6 minutes; writes the report to
@@ -141,6 +144,8 @@ enum Command {
     Nacos(Nacos),
     /// Ranking of causes on a directory of labelled faults; writes the report to benches/results
     Causes(Causes),
+    /// Updates goals.md, and the README's table and chart, from the reports in benches/results
+    Summary,
     /// Runs the servers for `services`
     #[command(subcommand, hide = true)]
     ServicesServer(services::Implementation),
@@ -179,6 +184,7 @@ fn main() -> Result<()> {
         Command::Proxy(proxy) => proxy.run(),
         Command::Causes(causes) => causes.run(),
         Command::ServicesServer(implementation) => services::serve(implementation),
+        Command::Summary => summary::write(),
         Command::Baseline => baseline::serve(),
     }
 }

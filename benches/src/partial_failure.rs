@@ -124,10 +124,9 @@ fn row(own: &[Round], of_etcd: &[Round]) -> Option<String> {
         )
     };
 
-    let spreads = [millis(own)?, millis(of_etcd)?];
-    let ratio = spreads[0].median / spreads[1].median;
-    let times =
-        spreads.map(|Spread { median, low, high }| format!("{median:.0} ({low:.0}–{high:.0})"));
+    let own_ms = millis(own)?;
+    let etcd_ms = millis(of_etcd)?;
+    let ratio = own_ms.relative_to(etcd_ms.median);
     let sums = |count: fn(&Round) -> u32| {
         [own, of_etcd]
             .map(|rounds| rounds.iter().map(count).sum::<u32>().to_string())
@@ -135,8 +134,7 @@ fn row(own: &[Round], of_etcd: &[Round]) -> Option<String> {
     };
 
     Some(format!(
-        "{} | {ratio:.2} | {} | {} | {}",
-        times.join(" | "),
+        "{own_ms:.0} | {etcd_ms:.0} | {ratio} | {} | {} | {}",
         sums(|round| round.failures),
         sums(|round| round.has_lost_lease.into()),
         sums(|round| round.had_election.into()),

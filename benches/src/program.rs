@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use framework::{git, programs::target_dir};
+use framework::{Tool, git, programs::target_dir};
 
 /// Returns the program that `CATENA_BINARY` names. Without this variable, builds the working tree.
 pub(crate) fn of_working_tree() -> Result<PathBuf> {
@@ -14,6 +14,43 @@ pub(crate) fn of_working_tree() -> Result<PathBuf> {
         Some(path) => fs::canonicalize(path).context("CATENA_BINARY"),
         None => build_working_tree("catena"),
     }
+}
+
+/// Where the program of [`of_working_tree`] comes from.
+pub(crate) struct Origin {
+    pub(crate) commit: String,
+    pub(crate) build: String,
+}
+
+/// A program counts as a build of the working tree, unless cargo has installed it from git.
+pub(crate) fn origin() -> Result<Origin> {
+    let mut origin = Origin {
+        commit: framework::commit()?,
+        build: "profile `release`".to_owned(),
+    };
+    let Some(program) = env::var_os("CATENA_BINARY").map(PathBuf::from) else {
+        return Ok(origin);
+    };
+
+    let version = Tool::new(program.clone()).run(&["version"])?.ok()?;
+    let profile = version
+        .split(';')
+        .find_map(|part| part.trim().strip_prefix("profile: "));
+    origin.build = format!("profile `{}`", profile.unwrap_or("unknown"));
+    if let Some(commit) = installed_commit(&program) {
+        origin.commit = commit;
+        origin.build += ", installed with `cargo install --git`";
+    }
+    Ok(origin)
+}
+
+/// Cargo records an installation as `"catena 0.6.0 (git+URL#COMMIT)" = ["catena"]`.
+fn installed_commit(program: &Path) -> Option<String> {
+    let list = fs::read_to_string(program.parent()?.with_file_name(".crates.toml")).ok()?;
+    let name = format!("\"{}\"", program.file_name()?.to_str()?);
+    let line = list.lines().find(|line| line.contains(&name))?;
+    let (_, commit) = line.split_once('#')?;
+    Some(commit.get(..8)?.to_owned())
 }
 
 /// Builds the working tree with an allocator that counts; returns the path of the program.

@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 use crate::{
     benchmark::{Benchmark, Measurement},
     load::{Dataset, Keys, Op, Pace, connections},
-    report::Row,
+    report::best_throughput,
     system::{Running, System},
 };
 
@@ -91,7 +91,7 @@ impl Rounds<'_> {
     ) -> Result<()> {
         let mut benchmarks = Vec::new();
         for op in ops {
-            let best = self.best(*op).context("no etcd was measured")?;
+            let best = best_throughput(&self.measured, *op).context("no etcd was measured")?;
             benchmarks.extend(shares.iter().map(|share| Benchmark {
                 op: *op,
                 clients: OPEN_CLIENTS,
@@ -104,25 +104,6 @@ impl Rounds<'_> {
             }));
         }
         self.each(round, 1, |system| system != System::Baseline, &benchmarks)
-    }
-
-    /// The throughput of the faster etcd in the first round, so that all rounds offer the same
-    /// load.
-    fn best(&self, op: Op) -> Option<f64> {
-        let line = Row {
-            members: 1,
-            op,
-            clients: 64,
-            offered_per_sec: None,
-        };
-        let first = |system| {
-            let mut figures = self.measured.iter();
-            let first =
-                figures.find(|measured| measured.system == system && Row::of(measured) == line)?;
-            Some(first.answered_per_sec)
-        };
-        let peers = System::PEERS.into_iter().filter_map(first);
-        peers.reduce(f64::max)
     }
 
     fn each(

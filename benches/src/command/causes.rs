@@ -1,20 +1,22 @@
 //! `causes`: the ranking of causes on labelled faults.
 
-use std::{fs, path::PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use crate::causes::{self, Outcome};
+use crate::{
+    causes::{self, Outcome},
+    output::Output,
+};
 
 /// Measure the ranking of causes on faults in the format of the PetShop data set
 #[derive(Args, Debug)]
 pub(crate) struct Causes {
     /// A scenario, or a directory of scenarios
     data: PathBuf,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 impl Causes {
@@ -52,9 +54,6 @@ impl Causes {
             out += &format!("| {} | {} | {place} |\n", outcome.fault, outcome.metric);
         }
 
-        fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("causes.md"), &out)?;
-        println!("{out}\nwritten to {}", self.output.display());
-        Ok(())
+        self.output.write("causes.md", &out)
     }
 }

@@ -1,7 +1,5 @@
 //! `etcd-benchmark`: members under etcd's own load generator.
 
-use std::{fs, path::PathBuf};
-
 use anyhow::{Context, Result};
 use clap::{Args, value_parser};
 use framework::programs::etcd_benchmark;
@@ -10,6 +8,7 @@ use tokio::runtime::Runtime;
 use crate::{
     etcd_benchmark::{Layout, Outcome, Testbed, report},
     machine::Machine,
+    output::Output,
     rounds::Contender,
     system::System,
 };
@@ -23,9 +22,8 @@ pub(crate) struct EtcdBenchmark {
     /// Number of requests in each measurement
     #[arg(long, default_value_t = 40_000, value_parser = value_parser!(u32).range(1000..))]
     requests: u32,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 impl EtcdBenchmark {
@@ -67,9 +65,6 @@ impl EtcdBenchmark {
         }
 
         let report = report(&machine, &outcomes, self.rounds, requests);
-        fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("etcd-benchmark.md"), &report)?;
-        println!("\n{report}\nwritten to {}", self.output.display());
-        Ok(())
+        self.output.write("etcd-benchmark.md", &report)
     }
 }

@@ -3,8 +3,6 @@
 use std::{
     cell::Cell,
     fmt::Write,
-    fs,
-    path::PathBuf,
     time::{Duration, Instant},
 };
 
@@ -18,7 +16,7 @@ use futures_util::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{machine::Machine, partial_failure, report::Spread, system::System};
+use crate::{machine::Machine, output::Output, partial_failure, report::Spread, system::System};
 
 /// The number of writers, and of readers, on each member that survives.
 const WORKERS: usize = 4;
@@ -43,9 +41,8 @@ pub(crate) struct Failover {
     /// Number of rounds for each partial failure, which need root; 0 leaves them out
     #[arg(long, default_value_t = 10)]
     partial_rounds: u32,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 #[derive(Clone, Copy)]
@@ -74,9 +71,7 @@ impl Failover {
     /// Prints the report, and writes it to `failover.md`.
     #[tokio::main(flavor = "current_thread")]
     pub(crate) async fn run(self) -> Result<()> {
-        let Machine {
-            commit, cpu, cores, ..
-        } = Machine::detect()?;
+        let machine = Machine::detect()?;
         let mut table = String::new();
         for (fault, title, count) in [
             (Fault::Kill, "killed", self.rounds),
@@ -90,36 +85,30 @@ impl Failover {
             for (name, figure) in ROWS {
                 let spread = |rounds: &[Round]| Spread::of(rounds.iter().map(figure).collect());
                 let (own, of_etcd) = spread(&own).zip(spread(&of_etcd)).context("no round")?;
-                let ratio = own.median / of_etcd.median;
-                let [own, of_etcd] = [own, of_etcd].map(|Spread { median, low, high }| {
-                    format!("{median:.0} ({low:.0}–{high:.0})")
-                });
+                let ratio = own.relative_to(of_etcd.median);
                 writeln!(
                     table,
-                    "| {title}, {count} rounds | {name} | {own} | {of_etcd} | {ratio:.2} |"
+                    "| {title} | {name} | {count} | {own:.0} | {of_etcd:.0} | {ratio} |"
                 )?;
             }
         }
         let mut report = format!(
             "# The loss of the leader
 
-Commit {commit}, {cpu} ({cores} cores).
+{machine}
 
-| leader | | Catena | etcd 3.7.1 | ratio |
-|---|---|--:|--:|--:|
+| leader | | rounds | Catena | etcd 3.7.1 | ratio |
+|---|---|--:|--:|--:|--:|
 {table}
 Each round starts three members with default timeouts, and sends SIGKILL or SIGSTOP to the leader. Each other member has {WORKERS} writers and
 {WORKERS} linearizable readers, which pause for {PAUSE:?} after each request, and repeat none. For the time without writes, a further
-write starts every {PAUSE:?} until one succeeds. The table has medians (lowest–highest).
+write starts every {PAUSE:?} until one succeeds. The table has medians (lowest–highest). A ratio is Catena's result divided by etcd's median.
 "
         );
         if self.partial_rounds > 0 {
             report += &partial_failure::measure(self.partial_rounds)?;
         }
-        fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("failover.md"), &report)?;
-        println!("{report}\nwritten to {}", self.output.display());
-        Ok(())
+        self.output.write("failover.md", &report)
     }
 }
 

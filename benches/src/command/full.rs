@@ -1,17 +1,15 @@
 //! `full`: the complete comparison.
 
-use std::{
-    path::{Path, PathBuf},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use clap::{Args, ValueEnum};
+use clap::Args;
 use tokio::runtime::Runtime;
 
 use crate::{
     load::Op,
     machine::Machine,
+    output::Output,
     report::{Results, markdown},
     rounds::{Contender, Rounds},
     scenario::{Scenario, ScenarioRunner},
@@ -25,18 +23,17 @@ pub(crate) struct Full {
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// Duration of each measurement in seconds
-    #[arg(long, default_value_t = 2.2)]
+    #[arg(long, default_value_t = 1.0)]
     seconds: f64,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 /// The operations and numbers of clients.
 const BENCHMARKS: [(Op, &[usize]); 7] = [
-    (Op::Put, &[1, 16, 64, 256, 1000]),
-    (Op::Get, &[1, 16, 64, 256, 1000]),
-    (Op::GetSerializable, &[1, 16, 64, 256, 1000]),
+    (Op::Put, &[1, 16, 64, 1000]),
+    (Op::Get, &[1, 16, 64, 1000]),
+    (Op::GetSerializable, &[1, 64, 1000]),
     (Op::Range, &[1, 64, 1000]),
     (Op::Txn, &[1, 64, 1000]),
     (Op::Swap, &[1, 64, 1000]),
@@ -52,12 +49,14 @@ const SYSTEMS: [System; 4] = [
     System::Etcd35,
     System::Baseline,
 ];
+/// Snapshots are left to the command `large`.
+const SCENARIOS: [Scenario; 3] = [Scenario::Watch, Scenario::Kubernetes, Scenario::History];
 /// File name of the report, without extension.
 const NAME: &str = "full";
 
 impl Full {
-    /// Runs everything. The report is written after each round and after the scenarios of each
-    /// system, so that a later failure loses no results.
+    /// Runs everything. The report is written after each round, so that a later failure loses
+    /// only the results of one round.
     pub(crate) fn run(self) -> Result<()> {
         let contenders = SYSTEMS.map(Contender::own);
         let contenders: Vec<_> = contenders.into_iter().collect::<Result<_>>()?;
@@ -81,20 +80,18 @@ impl Full {
             println!("round {} of {}", round + 1, self.rounds);
             self.round(round, &mut rounds)?;
             results.benchmarks.clone_from(&rounds.measured);
-            results.minutes = minutes(start);
-            results.write(&self.output, NAME)?;
-        }
 
-        for contender in contenders {
-            if contender.system != System::Baseline {
-                let runner = ScenarioRunner::new(&runtime, contender);
-                let found = runner.run(Scenario::value_variants())?;
-                results.scenarios.extend(found);
-                results.minutes = minutes(start);
-                results.write(&self.output, NAME)?;
+            for contender in &contenders {
+                if contender.system != System::Baseline {
+                    let runner = ScenarioRunner::new(&runtime, contender.clone());
+                    results.scenarios.extend(runner.run(&SCENARIOS)?);
+                }
             }
+            results.minutes = minutes(start);
+            results.write(&self.output.dir, NAME)?;
         }
-        finish(&results, &self.output, NAME)
+        self.output
+            .write(&format!("{NAME}.md"), &markdown(&results))
     }
 
     fn round(&self, round: usize, rounds: &mut Rounds<'_>) -> Result<()> {
@@ -111,11 +108,4 @@ impl Full {
 /// Minutes since `start`.
 pub(super) fn minutes(start: Instant) -> f64 {
     start.elapsed().as_secs_f64() / 60.0
-}
-
-/// Writes the report and prints it.
-pub(super) fn finish(results: &Results, dir: &Path, name: &str) -> Result<()> {
-    results.write(dir, name)?;
-    println!("\n{}\nwritten to {}", markdown(results), dir.display());
-    Ok(())
 }

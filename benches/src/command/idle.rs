@@ -1,20 +1,13 @@
 //! `idle`: what `catena up` costs without load.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context, Result};
 use clap::{Args, value_parser};
 use tokio::time::sleep;
 
 use crate::{
-    machine::Machine,
-    program,
-    report::{Spread, shown},
-    system::System,
+    machine::Machine, output::Output, process::Servers, program, report::Spread, system::System,
     up::Up,
 };
 
@@ -27,50 +20,39 @@ pub(crate) struct Idle {
     /// Number of minutes
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..))]
     minutes: u32,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 impl Idle {
     /// Prints the report, and writes it to `idle.md`.
     #[tokio::main(flavor = "current_thread")]
     pub(crate) async fn run(self) -> Result<()> {
-        let Machine {
-            commit, cpu, cores, ..
-        } = Machine::detect()?;
+        let machine = Machine::detect()?;
         let up = Up::start(&program::of_working_tree()?, &[]).await?;
         let etcd = System::Etcd37.start(3, System::Etcd37.program()?).await?;
         let (members, peers) = (up.members(), etcd.servers()?);
         sleep(SETTLE_TIME).await;
-        let (written, lines) = (members.written_bytes()?, log_lines(up.dir.path())?);
+
+        let lines_before = log_lines(up.dir.path())?;
         let mut minutes = Vec::new();
         for _ in 0..self.minutes {
-            let before = [members.sample()?, peers.sample()?];
-            sleep(Duration::from_secs(60)).await;
-            let used = [
-                before[0].until(&members.sample()?),
-                before[1].until(&peers.sample()?),
-            ];
-            minutes.push(used.map(|it| 1e3 * it.servers.div_duration_f64(it.time)));
+            minutes.push(Minute::measure(&members, &peers).await?);
         }
-        let spread = |figure: fn(&[f64; 2]) -> f64| {
+        let lines = log_lines(up.dir.path())? - lines_before;
+        let mib = members.anonymous_bytes()? >> 20;
+
+        let spread = |figure: fn(&Minute) -> f64| {
             Spread::of(minutes.iter().map(figure).collect()).context("no minute")
         };
-        let (own, of_etcd, ratio) = (
-            spread(|it| it[0])?.median,
-            spread(|it| it[1])?.median,
-            shown(spread(|it| it[0] / it[1])?),
-        );
-        let rate = (members.written_bytes()? - written) as f64 / f64::from(60 * self.minutes) / 1e3;
-        let (lines, mib) = (
-            log_lines(up.dir.path())? - lines,
-            members.anonymous_bytes()? >> 20,
-        );
+        let own = spread(|minute| minute.cpu_ms)?.median;
+        let of_etcd = spread(|minute| minute.etcd_cpu_ms)?.median;
+        let ratio = spread(|minute| minute.cpu_ms / minute.etcd_cpu_ms)?;
+        let rate = spread(|minute| minute.written_kb)?;
         let out = format!(
             "# The idle system
 
-Commit {commit}, {cpu} ({cores} cores).
+{machine}
 
 | | `catena up` | etcd 3.7.1 | ratio |
 |---|--:|--:|--:|
@@ -80,15 +62,37 @@ Commit {commit}, {cpu} ({cores} cores).
 | anonymous memory, MiB | {mib} | {} | |
 
 `catena up` runs three members with all services, and etcd runs three members. Both are measured at the same time, for {} minutes that
-begin 30 s after the last request. CPU time is the median of the minutes (lowest–highest). Disk writes are the processes' `write_bytes`.
+begin 30 s after the last request. Rates are medians of the minutes (lowest–highest). Disk writes are the processes' `write_bytes`.
 ",
             peers.anonymous_bytes()? >> 20,
             self.minutes,
         );
-        fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("idle.md"), &out)?;
-        println!("{out}\nwritten to {}", self.output.display());
-        Ok(())
+        self.output.write("idle.md", &out)
+    }
+}
+
+/// The rates of one minute, per second.
+struct Minute {
+    cpu_ms: f64,
+    etcd_cpu_ms: f64,
+    written_kb: f64,
+}
+
+impl Minute {
+    async fn measure(catena: &Servers, etcd: &Servers) -> Result<Self> {
+        let written = catena.written_bytes()?;
+        let own = catena.sample()?;
+        let of_etcd = etcd.sample()?;
+        sleep(Duration::from_secs(60)).await;
+
+        let own = own.until(&catena.sample()?);
+        let of_etcd = of_etcd.until(&etcd.sample()?);
+        let written = catena.written_bytes()? - written;
+        Ok(Self {
+            cpu_ms: 1e3 * own.servers.div_duration_f64(own.time),
+            etcd_cpu_ms: 1e3 * of_etcd.servers.div_duration_f64(of_etcd.time),
+            written_kb: written as f64 / 1e3 / own.time.as_secs_f64(),
+        })
     }
 }
 

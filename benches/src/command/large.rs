@@ -1,13 +1,15 @@
 //! `large`: the space and the maintenance of a large store.
 
-use std::{fmt::Write, fs, path::PathBuf};
+use std::fmt::Write;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::{Args, value_parser};
 
 use crate::{
     large_store::{Contents, LargeStore, Results, join, maintenance},
     machine::Machine,
+    output::Output,
+    report::Spread,
     system::System,
 };
 
@@ -19,9 +21,10 @@ const VALUE_BYTES: [usize; 10] = [
 const HEADER: &str = "| Catena | etcd 3.7.1 | ratio |\n|---|--:|--:|--:|\n";
 
 const METHOD: &str = "\
-Each figure is one run on one member, which etcd's `benchmark` has filled. The files are in the page cache. Disk space counts the allocated
-blocks of all files in `member/snap`, and memory is `RssAnon`. Half of the keys are overwritten before the compaction. The p99 is that of 50
-puts per second, of which none waits for another; a put that fails counts with the time until its failure.";
+In each round, etcd's `benchmark` fills one new member of each system. The tables have medians, and the range of the ratios.
+The files are in the page cache. Disk space counts the allocated blocks of all files in `member/snap`, and memory is `RssAnon`. Half of the
+keys are overwritten before the compaction. The p99 is that of 50 puts per second, of which none waits for another; a put that fails counts
+with the time until its failure. The last table has one round for each size.";
 
 /// Compare large stores in Catena and in etcd 3.7.1
 #[derive(Args, Debug)]
@@ -29,55 +32,75 @@ pub(crate) struct Large {
     /// Number of values of 3 kB; the other stores are scaled with it
     #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u32).range(20_000..))]
     keys: u32,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    /// Number of rounds
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
+    rounds: u32,
+    #[command(flatten)]
+    output: Output,
 }
 
 impl Large {
     /// Prints the report, and writes it to `large.md`.
     #[tokio::main(flavor = "current_thread")]
     pub(crate) async fn run(self) -> Result<()> {
-        let Machine {
-            commit, cpu, cores, ..
-        } = Machine::detect()?;
-        let mut report =
-            format!("# Large stores\n\nCommit {commit}, {cpu} ({cores} cores).\n\n{METHOD}\n");
+        let machine = Machine::detect()?;
+        let mut report = format!("# Large stores\n\n{machine}\n\n{METHOD}\n");
 
         let keys = self.keys as usize;
         for (keys, value_bytes) in [(keys, 3000), (keys / 10, 17_000)] {
-            let contents = Contents { keys, value_bytes };
-            let own = measure(System::Catena, contents).await?;
-            let of_etcd = measure(System::Etcd37, contents).await?;
-            write!(report, "\n| {keys} values of {value_bytes} bytes {HEADER}")?;
-            for ((name, own), (_, of_etcd)) in own.into_iter().zip(of_etcd) {
-                report += &row(name, own, of_etcd);
-            }
+            report += &maintenance_table(Contents { keys, value_bytes }, self.rounds).await?;
         }
-        write!(report, "\n| disk space, MiB {HEADER}")?;
-
-        for value_bytes in VALUE_BYTES {
-            let keys = (keys * 60 / value_bytes).min(keys / 20);
-            let contents = Contents { keys, value_bytes };
-            let own = LargeStore::fill(System::Catena, contents)
-                .await?
-                .disk_mib()?;
-
-            let of_etcd = LargeStore::fill(System::Etcd37, contents)
-                .await?
-                .disk_mib()?;
-            report += &row(
-                &format!("{keys} values of {value_bytes} bytes"),
-                own,
-                of_etcd,
-            );
-        }
-
-        fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("large.md"), &report)?;
-        println!("{report}\nwritten to {}", self.output.display());
-        Ok(())
+        report += &space_table(keys).await?;
+        self.output.write("large.md", &report)
     }
+}
+
+async fn maintenance_table(contents: Contents, rounds: u32) -> Result<String> {
+    let mut pairs = Vec::new();
+    for _ in 0..rounds {
+        let own = measure(System::Catena, contents).await?;
+        pairs.push((own, measure(System::Etcd37, contents).await?));
+    }
+
+    let Contents { keys, value_bytes } = contents;
+    let mut table = format!("\n| {keys} values of {value_bytes} bytes, {rounds} rounds {HEADER}");
+    for (row, (name, _)) in pairs[0].0.iter().enumerate() {
+        let spread = |figure: fn(f64, f64) -> f64| {
+            let values = pairs
+                .iter()
+                .map(|(own, of_etcd)| figure(own[row].1, of_etcd[row].1));
+            Spread::of(values.collect()).context("there is no round")
+        };
+        let own = spread(|own, _| own)?.median;
+        let of_etcd = spread(|_, of_etcd| of_etcd)?.median;
+        let ratio = spread(|own, of_etcd| own / of_etcd)?;
+        writeln!(table, "| {name} | {own:.1} | {of_etcd:.1} | {ratio} |")?;
+    }
+    Ok(table)
+}
+
+async fn space_table(scale: usize) -> Result<String> {
+    let mut table = format!("\n| disk space by size, MiB {HEADER}");
+    let mut highest = 0.0_f64;
+    for value_bytes in VALUE_BYTES {
+        let keys = (scale * 60 / value_bytes).min(scale / 20);
+        let contents = Contents { keys, value_bytes };
+        let own = LargeStore::fill(System::Catena, contents)
+            .await?
+            .disk_mib()?;
+        let of_etcd = LargeStore::fill(System::Etcd37, contents)
+            .await?
+            .disk_mib()?;
+
+        let ratio = own / of_etcd;
+        highest = highest.max(ratio);
+        writeln!(
+            table,
+            "| {keys} values of {value_bytes} bytes | {own:.1} | {of_etcd:.1} | {ratio:.2} |"
+        )?;
+    }
+    writeln!(table, "| the worst size | | | {highest:.2} |")?;
+    Ok(table)
 }
 
 async fn measure(system: System, contents: Contents) -> Result<Results> {
@@ -86,11 +109,4 @@ async fn measure(system: System, contents: Contents) -> Result<Results> {
     results.extend(join(system, &mut store).await?);
     eprintln!("{}, {contents:?}: {results:.1?}", system.title());
     Ok(results)
-}
-
-fn row(name: &str, own: f64, of_etcd: f64) -> String {
-    format!(
-        "| {name} | {own:.1} | {of_etcd:.1} | {:.2} |\n",
-        own / of_etcd
-    )
 }

@@ -1,6 +1,6 @@
 //! `mesh`: the control plane with many services and proxies.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
@@ -8,6 +8,7 @@ use clap::Args;
 use crate::{
     machine::Machine,
     mesh::{CALLS, Change, Testbed},
+    output::Output,
     program,
 };
 
@@ -32,18 +33,15 @@ pub(crate) struct Mesh {
     /// How often each change is made
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 impl Mesh {
     /// Prints the report, and writes it to `mesh.md`.
     #[tokio::main(flavor = "current_thread")]
     pub(crate) async fn run(self) -> Result<()> {
-        let Machine {
-            commit, cpu, cores, ..
-        } = Machine::detect()?;
+        let machine = Machine::detect()?;
         let (services, rounds) = (usize::from(self.services), self.rounds);
         let mut testbed = Testbed::start(&program::of_working_tree()?, services).await?;
 
@@ -63,7 +61,7 @@ impl Mesh {
 
         let out = format!(
             "# Control plane of the mesh\n\n\
-             Commit {commit}, {cpu} ({cores} cores, shared with the store and the simulated proxies).\n\n\
+             {machine}\n\n\
              One control plane serves {services} services with {} simulated proxies, each on its own connection with mutual TLS. A proxy calls\n\
              {CALLS} services. Every service has a canary in one document, and a rule in another. The time runs from the start of the write to\n\
              the store until the last proxy has received the change; a real Envoy then needs time to apply it. Each change is made {rounds} times.\n\n\
@@ -73,9 +71,6 @@ impl Mesh {
             testbed.control_plane.peak_bytes()? / 1_000_000,
         );
 
-        fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("mesh.md"), &out)?;
-        println!("{out}\nwritten to {}", self.output.display());
-        Ok(())
+        self.output.write("mesh.md", &out)
     }
 }

@@ -1,14 +1,13 @@
 //! `micro`: micro-benchmarks.
 
-use std::{fs, path::PathBuf};
-
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use tokio::runtime::Runtime;
 
 use crate::{
     machine::Machine,
-    micro::{Component, instructions, wal},
+    micro::{Component, instructions, queue::queue_rate, wal},
+    output::Output,
     report::Spread,
 };
 
@@ -22,9 +21,8 @@ pub(crate) struct Micro {
     /// How often to run it.
     #[arg(long, hide = true)]
     times: Option<u64>,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 /// Rounds for each component.
@@ -41,16 +39,17 @@ impl Micro {
         }
 
         let machine = Machine::detect()?;
-        let mut out = format!(
-            "# Micro-benchmarks\n\nCommit {}, {}.\n",
-            machine.commit, machine.cpu
-        );
+        let mut out = format!("# Micro-benchmarks\n\n{machine}\n");
         out += &components()?;
-        out += &Runtime::new()?.block_on(log())?;
-        fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("micro.md"), &out)?;
-        println!("\n{out}");
-        Ok(())
+        let runtime = Runtime::new()?;
+        out += &runtime.block_on(log())?;
+        out += &format!(
+            "\nThe SQL queue on SQLite carries {:.0} messages per second: one task publishes \
+             100,000 messages of 500 bytes in batches of 100, while another receives them and \
+             commits each batch.\n",
+            runtime.block_on(queue_rate())?
+        );
+        self.output.write("micro.md", &out)
     }
 }
 
@@ -69,12 +68,7 @@ fn components() -> Result<String> {
         let counted = instructions(component)?;
         let counted =
             counted.map_or_else(|| "no valgrind".to_owned(), |count| format!("{count:.0}"));
-        let nanos = Spread::of(nanos).map_or_else(String::new, |spread| {
-            format!(
-                "{:.0} ({:.0}–{:.0})",
-                spread.median, spread.low, spread.high
-            )
-        });
+        let nanos = Spread::of(nanos).map_or_else(String::new, |spread| format!("{spread:.0}"));
         eprintln!("{}: {nanos} ns, {counted} instructions", component.title());
         out += &format!("| {} | {nanos} | {counted} |\n", component.title());
     }
@@ -96,18 +90,14 @@ async fn log() -> Result<String> {
             let spread = |figure: fn(&wal::Rates) -> f64| {
                 Spread::of(rounds.iter().map(figure).collect()).expect("there are rounds")
             };
-            let ratio = |figure| {
-                let Spread { median, low, high } = spread(figure);
-                format!("{median:.2} ({low:.2}–{high:.2})")
-            };
 
             let line = format!(
                 "| {entries} × {bytes} B | {:.0} | {:.0} | {} | {:.0} | {} |\n",
                 spread(|rates| rates.log).median,
                 spread(|rates| rates.bare).median,
-                ratio(|rates| rates.log / rates.bare),
+                spread(|rates| rates.log / rates.bare),
                 spread(|rates| rates.framed).median,
-                ratio(|rates| rates.log / rates.framed),
+                spread(|rates| rates.log / rates.framed),
             );
 
             eprint!("{line}");

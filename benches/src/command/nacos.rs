@@ -1,6 +1,6 @@
 //! `nacos`: Catena compared with Nacos and r-nacos, for clients of version 2 and later.
 
-use std::{env, fs, path::PathBuf};
+use std::env;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
@@ -9,6 +9,7 @@ use framework::programs::rerun_in_network_namespace;
 use crate::{
     machine::Machine,
     nacos::{Figures, Programs, SERVICES_PER_CONNECTION, Server, Size},
+    output::Output,
     process::allow_files,
     report::{Spread, shown},
 };
@@ -26,12 +27,11 @@ pub(crate) struct Nacos {
     /// Number of connections; each registers 10 instances, and later 100
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(10..=1400))]
     connections: u16,
-    /// Rounds of Catena and r-nacos; Nacos runs once
+    /// Number of rounds
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 impl Nacos {
@@ -48,9 +48,7 @@ impl Nacos {
             return Ok(());
         }
 
-        let Machine {
-            commit, cpu, cores, ..
-        } = Machine::detect()?;
+        let machine = Machine::detect()?;
         let Self {
             connections,
             rounds,
@@ -60,13 +58,13 @@ impl Nacos {
 
         let mut out = format!(
             "# In place of Nacos\n\n\
-             Commit {commit}, {cpu} ({cores} cores, shared with the clients).\n\n\
+             {machine}\n\n\
              Nacos 3.1.0 and r-nacos 0.8.8 run standalone, with their default settings. Catena is one process with a member and a gateway. None\n\
              checks tokens. Catena syncs every instance and document to disk before it responds. The others keep these instances only in memory,\n\
              and r-nacos does not sync its log of documents.\n\n\
              There are as many services as gRPC connections. Each connection registers instances in {SERVICES_PER_CONNECTION} services, queries services after a warm-up,\n\
              and subscribes to one further service, whose changes are timed. A document has 100 bytes. The CPU time of a step includes the\n\
-             second after it. Nacos runs once; the other results are medians of {rounds} alternating rounds, with the range of their ratios.\n\
+             second after it. The results are medians of {rounds} alternating rounds, with the range of their ratios.\n\
              Nacos is left out of the first table, because its embedded database times out on the concurrent publications.\n"
         );
 
@@ -84,30 +82,32 @@ impl Nacos {
                 anyhow::Ok(figures)
             };
 
-            let mut pairs = Vec::new();
+            let mut results = Vec::new();
             for _ in 0..rounds {
-                pairs.push((
-                    measure(Server::Catena).await?,
-                    measure(Server::RNacos).await?,
-                ));
+                results.push(Round {
+                    catena: measure(Server::Catena).await?,
+                    r_nacos: measure(Server::RNacos).await?,
+                    nacos: match size.documents {
+                        0 => measure(Server::Nacos).await?,
+                        _ => Figures::new(),
+                    },
+                });
             }
-
-            let nacos = match size.documents {
-                0 => measure(Server::Nacos).await?,
-                _ => Figures::new(),
-            };
-            out += &table(size, &nacos, &pairs)?;
+            out += &table(size, &results);
         }
 
-        fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("nacos.md"), &out)?;
-        println!("{out}\nwritten to {}", self.output.display());
-        Ok(())
+        self.output.write("nacos.md", &out)
     }
 }
 
-/// Each round has the results of Catena and of r-nacos.
-fn table(size: Size, nacos: &Figures, rounds: &[(Figures, Figures)]) -> Result<String> {
+struct Round {
+    catena: Figures,
+    /// Empty if Nacos is left out.
+    nacos: Figures,
+    r_nacos: Figures,
+}
+
+fn table(size: Size, rounds: &[Round]) -> String {
     let mut table = format!(
         "\n| {} connections, {} instances, {} documents | Catena | Nacos | r-nacos | Catena ÷ Nacos | Catena ÷ r-nacos |\n|---|--:|--:|--:|--:|--:|\n",
         size.connections,
@@ -115,24 +115,25 @@ fn table(size: Size, nacos: &Figures, rounds: &[(Figures, Figures)]) -> Result<S
         size.documents
     );
 
-    for (row, (title, _)) in rounds[0].0.iter().enumerate() {
-        let spread = |value: fn(f64, f64) -> f64| {
-            let values = rounds
-                .iter()
-                .map(|(catena, r_nacos)| value(catena[row].1, r_nacos[row].1));
-            Spread::of(values.collect()).context("there is no round")
+    for (row, (title, _)) in rounds[0].catena.iter().enumerate() {
+        let value = |figures: &Figures| figures.get(row).map(|(_, value)| *value);
+        let median = |server: fn(&Round) -> &Figures| {
+            let spread = Spread::of(rounds.iter().map(server).filter_map(value).collect());
+            spread.map_or_else(String::new, |spread| format!("{:.0}", spread.median))
         };
-        let catena = spread(|catena, _| catena)?.median;
-        let r_nacos = spread(|_, r_nacos| r_nacos)?.median;
-        let ratio = shown(spread(|catena, r_nacos| catena / r_nacos)?);
+        let ratio = |peer: fn(&Round) -> &Figures| {
+            let ratio = |round: &Round| Some(value(&round.catena)? / value(peer(round))?);
+            shown(Spread::of(rounds.iter().filter_map(ratio).collect()))
+        };
 
-        let nacos = nacos
-            .get(row)
-            .map(|(_, nacos)| (format!("{nacos:.0}"), format!("{:.2}", catena / nacos)));
-        let (nacos, nacos_ratio) = nacos.unwrap_or_default();
         table += &format!(
-            "| {title} | {catena:.0} | {nacos} | {r_nacos:.0} | {nacos_ratio} | {ratio} |\n"
+            "| {title} | {} | {} | {} | {} | {} |\n",
+            median(|round| &round.catena),
+            median(|round| &round.nacos),
+            median(|round| &round.r_nacos),
+            ratio(|round| &round.nacos),
+            ratio(|round| &round.r_nacos),
         );
     }
-    Ok(table)
+    table
 }

@@ -1,17 +1,11 @@
-//! `orders`: the order chain of `catena up`, and the SQL queue.
+//! `orders`: the order chain of `catena up`.
 
-use std::{fs, path::PathBuf};
-
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::Args;
 
-use crate::{
-    machine::Machine,
-    orders::{self, Chain},
-    program,
-};
+use crate::{machine::Machine, orders::Chain, output::Output, program, report::Spread};
 
-/// Measure the order chain of `catena up` at a fixed rate, and the SQL queue
+/// Measure the order chain of `catena up` at a fixed rate
 #[derive(Args, Debug)]
 pub(crate) struct Orders {
     /// Orders per second
@@ -26,21 +20,18 @@ pub(crate) struct Orders {
     /// Keep the databases and the queue in PostgreSQL, and write `orders-postgres.md`
     #[arg(long)]
     postgres: bool,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 impl Orders {
     /// Prints the report, and writes it to `orders.md`.
     #[tokio::main]
     pub(crate) async fn run(self) -> Result<()> {
-        let Machine {
-            commit, cpu, cores, ..
-        } = Machine::detect()?;
+        let machine = Machine::detect()?;
         let mut out = format!(
             "# Order chain\n\n\
-             Commit {commit}, {cpu} ({cores} cores, shared with the load generator).\n\n\
+             {machine}\n\n\
              `catena up` runs three members with all services and traces on {}, and syncs every commit. Queue and barrier have a retention of 10 s.\n\
              Orders of one item from 100 users go to the three gateways at {} per second. The time of an order begins when its request is\n\
              due, and ends when the notification service stores its confirmation. CPU and memory are those of the three processes. The\n\
@@ -56,31 +47,27 @@ impl Orders {
         );
 
         let chain = Chain::start(&program::of_working_tree()?, self.postgres).await?;
+        let mut p99_ms = Vec::new();
         for part in 0..self.parts {
-            let row = chain
+            let (row, p99) = chain
                 .measure(part * self.orders..(part + 1) * self.orders, self.rate)
                 .await?;
             println!("{row}");
             out = format!("{out}{row}\n");
+            p99_ms.push(1e3 * p99.as_secs_f64());
         }
 
-        drop(chain);
-        if !self.postgres {
-            let rate = orders::queue_rate().await?;
-            out += &format!(
-                "\nThe SQL queue on SQLite carries **{rate:.0} messages per second**: one task publishes 100,000 messages of 500 bytes in batches\n\
-                 of 100, while another receives them and commits each batch.\n"
-            );
-        }
-        fs::create_dir_all(&self.output)?;
+        let p99_ms = Spread::of(p99_ms).context("there is no part")?;
+        out += &format!(
+            "\n| orders per second | p99 of the parts, ms |\n|--:|--:|\n| {} | {p99_ms:.0} |\n",
+            self.rate
+        );
 
         let name = if self.postgres {
             "orders-postgres.md"
         } else {
             "orders.md"
         };
-        fs::write(self.output.join(name), &out)?;
-        println!("\n{out}\nwritten to {}", self.output.display());
-        Ok(())
+        self.output.write(name, &out)
     }
 }

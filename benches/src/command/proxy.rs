@@ -1,12 +1,13 @@
 //! `proxy`: the gateway as a reverse proxy, compared with nginx, HAProxy, Envoy, Caddy, Traefik and grpc-gateway.
 
-use std::{fs, path::PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum, value_parser};
 
 use crate::{
     machine::Machine,
+    output::Output,
     program,
     proxy::{self, Case, Plan, Programs, Testbed, measure, method, tables},
 };
@@ -33,9 +34,8 @@ pub(crate) struct Proxy {
     /// Duration of each measurement in seconds
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u32).range(1..))]
     seconds: u32,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 impl Proxy {
@@ -76,27 +76,20 @@ impl Proxy {
         ensure!(!outcomes.is_empty(), "no proxy can run these cases");
 
         let tables = tables(&outcomes);
-        println!("\n{tables}");
         let Some(machine) = machine else {
+            println!("\n{tables}");
             return Ok(());
         };
 
         let report = format!(
             "# The gateway as a reverse proxy\n\n\
-             Commit {}, {} ({} cores, shared by proxy, upstream and load generator), Linux {}.\n\n\
+             {machine}\n\n\
              Versions: {}.\n{left_out}\n{tables}\n{}",
-            machine.commit,
-            machine.cpu,
-            machine.cores,
-            machine.kernel,
             programs.versions.join(", "),
             method(plan),
         );
 
-        fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("proxy.md"), report)?;
-        println!("written to {}", self.output.display());
-        Ok(())
+        self.output.write("proxy.md", &report)
     }
 }
 

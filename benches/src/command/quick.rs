@@ -12,7 +12,7 @@ use crate::{
     load::Op,
     machine::Machine,
     program,
-    report::Results,
+    report::{Results, markdown},
     rounds::{Contender, Rounds},
     system::System,
 };
@@ -78,7 +78,10 @@ impl Quick {
             scenarios: Vec::new(),
             minutes: full::minutes(start),
         };
-        full::finish(&results, &target_dir().join("benches"), "quick")
+        let dir = target_dir().join("benches");
+        results.write(&dir, "quick")?;
+        println!("\n{}\nwritten to {}", markdown(&results), dir.display());
+        Ok(())
     }
 }
 

@@ -1,12 +1,13 @@
 //! `services`: the gateway and the user service compared with minimal servers.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::{
     machine::Machine,
+    output::Output,
     services::{Load, Server, ServerMeasurement, Testbed, tables},
 };
 
@@ -22,9 +23,8 @@ pub(crate) struct Services {
     /// Duration of each measurement in seconds; a round takes 12 times as long
     #[arg(long, default_value_t = 1.9)]
     seconds: f64,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 impl Services {
@@ -43,21 +43,15 @@ impl Services {
 
         let out = format!(
             "# Gateway and user service\n\n\
-             Commit {}, {} ({} cores, shared by servers and load generator), {} clients, {} rounds of {} s for each server.\n\
+             {machine}\n\n{} clients, {} rounds of {} s for each server.\n\
              {}",
-            machine.commit,
-            machine.cpu,
-            machine.cores,
             self.clients,
             self.rounds.max(1),
             self.seconds,
             tables(&testbed.servers, &results),
         );
 
-        fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("services.md"), &out)?;
-        println!("\n{out}\nwritten to {}", self.output.display());
-        Ok(())
+        self.output.write("services.md", &out)
     }
 
     fn measure(&self, server: &Server) -> Result<ServerMeasurement> {

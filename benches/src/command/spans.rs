@@ -1,11 +1,11 @@
 //! `spans`: the collector under a stream of spans.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
 
-use crate::{collector::Collector, machine::Machine, program};
+use crate::{collector::Collector, machine::Machine, output::Output, program};
 
 /// Send spans to the collector at a fixed rate
 #[derive(Args, Debug)]
@@ -19,18 +19,15 @@ pub(crate) struct Spans {
     /// Size limit of the collector's file, in MiB
     #[arg(long, default_value_t = 256)]
     size_mib: u32,
-    /// Directory for the report
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/results"))]
-    output: PathBuf,
+    #[command(flatten)]
+    output: Output,
 }
 
 impl Spans {
     /// Prints the report, and writes it to `spans.md`.
     #[tokio::main(flavor = "current_thread")]
     pub(crate) async fn run(self) -> Result<()> {
-        let Machine {
-            commit, cpu, cores, ..
-        } = Machine::detect()?;
+        let machine = Machine::detect()?;
         let (rate, seconds, size_mib) = (self.rate, self.seconds, self.size_mib);
         let collector = Collector::start(&program::of_working_tree()?, size_mib).await?;
         let load = collector.load(rate, seconds).await?;
@@ -38,7 +35,7 @@ impl Spans {
         let millis = |time: Duration| time.as_millis();
         let out = format!(
             "# Collector\n\n\
-             Commit {commit}, {cpu} ({cores} cores, shared with the load generator).\n\n\
+             {machine}\n\n\
              For {seconds} s, a service in another language sends {rate} spans per second with OTLP over HTTP. A request has 500 spans, a\n\
              trace 20, and a span 6 attributes. Refused requests are not repeated. The queries run afterwards.\n\n\
              | figure | value |\n|---|--:|\n\
@@ -58,9 +55,6 @@ impl Spans {
             millis(collector.print_large_trace()?),
         );
 
-        fs::create_dir_all(&self.output)?;
-        fs::write(self.output.join("spans.md"), &out)?;
-        println!("{out}\nwritten to {}", self.output.display());
-        Ok(())
+        self.output.write("spans.md", &out)
     }
 }

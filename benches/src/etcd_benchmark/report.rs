@@ -1,11 +1,7 @@
 //! The results and the method, in Markdown.
 
 use super::testbed::{Case, Figures, Layout, VALUE_BYTES};
-use crate::{
-    load::connections,
-    machine::Machine,
-    report::{Spread, shown},
-};
+use crate::{load::connections, machine::Machine, report::Spread};
 
 /// The results of one case in one round.
 #[derive(Clone, Copy, Debug)]
@@ -37,10 +33,10 @@ pub(crate) fn report(
     format!(
         "# The store under etcd's `benchmark` tool
 
-Commit {}, {} ({} cores, shared by members and tool), Linux {}, append + fdatasync {:.0} µs.
+{machine}
 
-| operation | clients | members | CPU ratio | goal | | CPU, µs | requests/s | p50, ms | p99, ms |
-| --- | --: | --- | --: | --: | --- | --: | --: | --: | --: |
+| operation | clients | members | CPU ratio | CPU, µs | requests/s | p50, ms | p99, ms |
+| --- | --: | --- | --: | --: | --: | --: | --: |
 {rows}
 ## Method
 
@@ -52,11 +48,6 @@ Commit {}, {} ({} cores, shared by members and tool), Linux {}, append + fdatasy
 - CPU time is the user and system time of all members. The time to connect and log in is measured by a separate run, and subtracted.
 - With TLS, both client and peer ports use it, with client certificates. The password is that of a user without the role `root`, and the tokens are simple tokens.
 ",
-        machine.commit,
-        machine.cpu,
-        machine.cores,
-        machine.kernel,
-        machine.fdatasync_us,
         connections(64),
         connections(1000),
     )
@@ -81,13 +72,8 @@ fn row(rounds: &[&Outcome]) -> String {
         Layout::Sled => "1, on sled",
     };
 
-    let goal = match (layout, case.is_put, case.clients) {
-        (Layout::Sled, ..) => 0.5,
-        (_, true, 1000) => 0.33,
-        _ => 0.4,
-    };
     format!(
-        "| {} | {} | {} | {} | ≤ {goal} | {} | {} | {} | {} | {} |\n",
+        "| {} | {} | {} | {ratio} | {} | {} | {} | {} |\n",
         if case.is_put {
             "put"
         } else {
@@ -95,12 +81,6 @@ fn row(rounds: &[&Outcome]) -> String {
         },
         case.clients,
         members,
-        shown(ratio),
-        if ratio.median <= goal {
-            "met"
-        } else {
-            "**missed**"
-        },
         both(|it| it.cpu_us, 0),
         both(|it| it.per_sec, 0),
         both(|it| it.p50_ms, 1),

@@ -263,6 +263,8 @@ mod tests {
                 cores: 2,
                 kernel: "6.1".to_owned(),
                 commit: "abc".to_owned(),
+                build: "release".to_owned(),
+                command: "growth".to_owned(),
                 fdatasync_us: 100.0,
             },
             short: true,

@@ -37,7 +37,7 @@ pub(crate) async fn join(system: System, store: &mut LargeStore) -> Result<Resul
     let (took, p99) = beside_puts(&leader, caught_up).await?;
     Ok(vec![
         ("adding a member, s", took.as_secs_f64()),
-        ("p99 of puts during it, ms", p99),
+        ("p99 of puts while adding it, ms", p99),
         ("memory of the new member, MiB", store.memory_mib(1)?),
     ])
 }

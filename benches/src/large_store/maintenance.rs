@@ -34,9 +34,9 @@ pub(crate) async fn maintenance(store: &mut LargeStore) -> Result<Results> {
         ("start after a kill, s", start),
         ("saving a snapshot, s", snapshot),
         ("compaction, s", compaction),
-        ("p99 of puts during it, ms", compaction_p99),
+        ("p99 of puts during the compaction, ms", compaction_p99),
         ("defragmentation, s", defrag),
-        ("p99 of puts during it, ms", defrag_p99),
+        ("p99 of puts during the defragmentation, ms", defrag_p99),
         ("disk space after it, MiB", store.disk_mib()?),
     ])
 }

@@ -9,6 +9,7 @@
 mod encode;
 mod gateway;
 mod instructions;
+pub(crate) mod queue;
 mod store;
 pub(crate) mod wal;
 

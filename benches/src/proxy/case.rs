@@ -84,23 +84,6 @@ impl Case {
         }
     }
 
-    /// The highest ratios of Catena's CPU time per request to those of peers.
-    pub(super) fn goals(self) -> &'static [(f64, Proxy)] {
-        match self {
-            Case::Small => &[
-                (1.15, Proxy::Nginx),
-                (0.5, Proxy::Caddy),
-                (0.5, Proxy::Traefik),
-            ],
-            Case::Large => &[(1.1, Proxy::Nginx)],
-            Case::Token | Case::TokenLarge | Case::File => &[(1.5, Proxy::Nginx)],
-            Case::Logged => &[(1.25, Proxy::Nginx)],
-            Case::Grpc => &[(0.7, Proxy::Envoy)],
-            Case::RestToGrpc => &[(0.5, Proxy::GrpcGateway)],
-            Case::Tls | Case::Http2 => &[],
-        }
-    }
-
     /// The path and query of the request.
     pub(super) fn path(self) -> &'static str {
         match self {

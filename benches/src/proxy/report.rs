@@ -1,7 +1,5 @@
 //! The method and the results, in Markdown.
 
-use clap::ValueEnum;
-
 use super::{
     Case, Plan, Proxy,
     load::CONNECTIONS,
@@ -34,61 +32,28 @@ pub(crate) fn method(plan: Plan) -> String {
     )
 }
 
-/// The sections with the goals and with all results.
+/// The section with the results.
 pub(crate) fn tables(outcomes: &[Outcome]) -> String {
-    let mut goals = String::new();
-    for &case in Case::value_variants() {
-        for &(goal, peer) in case.goals() {
-            goals += &goal_row(outcomes, case, goal, peer);
-        }
-    }
-
     let results: String = outcomes.iter().map(|it| result_row(outcomes, it)).collect();
     let traces = traces(outcomes).unwrap_or_default();
     format!(
-        "## Goals
-
-| CPU time per request | compared with | goal | ratio | |
-| --- | --- | --: | --: | --- |
-{goals}{traces}
-## Results
+        "## Results
 
 | case | proxy | CPU per request, µs | Catena's ratio | requests/s | p99, ms | KiB per idle connection | allocations per request |
 | --- | --- | --: | --: | --: | --: | --: | --: |
-{results}"
+{results}{traces}"
     )
 }
 
 /// The cost of traces, if it was measured.
 fn traces(outcomes: &[Outcome]) -> Option<String> {
-    const GOAL: f64 = 0.95;
     let ratio = compare(outcomes, Case::Small, Proxy::Traced, |plain, traced| {
         traced.load.requests_per_sec / plain.load.requests_per_sec
     })?;
-    let verdict = if ratio.median >= GOAL {
-        "met"
-    } else {
-        "**missed**"
-    };
     Some(format!(
-        "\nWith traces, the throughput for small JSON is {} of that without. The goal of {GOAL} is {verdict}.\n",
-        shown(ratio)
+        "\n| case | throughput with traces ÷ without |\n| --- | --: |\n| {} | {ratio} |\n",
+        Case::Small.title()
     ))
-}
-
-fn goal_row(outcomes: &[Outcome], case: Case, goal: f64, peer: Proxy) -> String {
-    let ratio = ratio(outcomes, case, peer);
-    let verdict = match ratio {
-        Some(ratio) if ratio.median <= goal => "met",
-        Some(_) => "**missed**",
-        None => "not measured",
-    };
-    format!(
-        "| {} | {} | ≤ {goal} | {} | {verdict} |\n",
-        case.title(),
-        peer.title(),
-        ratio.map(shown).unwrap_or_default()
-    )
 }
 
 fn result_row(outcomes: &[Outcome], outcome: &Outcome) -> String {
@@ -105,7 +70,7 @@ fn result_row(outcomes: &[Outcome], outcome: &Outcome) -> String {
         outcome.case.title(),
         outcome.proxy.title(),
         median(|round| round.cpu_us),
-        ratio.map(shown).unwrap_or_default(),
+        shown(ratio),
         median(|round| round.load.requests_per_sec),
         median(|round| round.load.p99_ms),
         outcome.idle_connection_bytes / 1024.0,

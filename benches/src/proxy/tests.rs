@@ -65,9 +65,7 @@ fn only_loads_without_errors_are_reported() {
         outcome(Case::Grpc, Proxy::Envoy, [10.0; 3], h2load),
     ]);
     for row in [
-        "| small JSON | nginx | ≤ 1.15 | 1.10 (1.10–2.00) | met |",
-        "| 64 KiB | nginx | ≤ 1.1 |  | not measured |",
-        "| gRPC passed through | Envoy | ≤ 0.7 | 0.80 (0.80–0.80) | **missed** |",
+        "| small JSON | nginx | 20.0 | 1.10 (1.10–2.00) |",
         "| small JSON | Catena | 33.0 |  | 55412 | 0.97 | 1.5 | 12.0 |",
         "| gRPC passed through | Envoy | 10.0 | 0.80 (0.80–0.80) | 2 | 2.52 | 1.5 |  |",
     ] {

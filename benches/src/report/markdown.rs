@@ -41,18 +41,12 @@ fn head(results: &Results) -> String {
     let against = results.against.iter().map(|system| system.title());
     let against = against.collect::<Vec<_>>().join(" and ");
     format!(
-        "# Benchmarks\n\n\
-         Commit {}, {} ({} cores, shared by servers and load generator), Linux {}, append + fdatasync {:.0} µs, \
-         {minutes:.0} minutes.\n\
+        "# The store under Catena's load generator\n\n\
+         {machine} The run took {minutes:.0} minutes.\n\n\
          Ratios are Catena's result divided by the best result of {} in the same round: median (lowest–highest) of all rounds.\n\
          The load generator used {} µs of CPU time per response.\n",
-        machine.commit,
-        machine.cpu,
-        machine.cores,
-        machine.kernel,
-        machine.fdatasync_us,
         against,
-        generator.map_or_else(String::new, shown),
+        shown(generator),
     )
 }
 
@@ -72,9 +66,7 @@ fn ratios(results: &Results, rows: &[Row]) -> String {
         let ratio = |metric| ratio::ratio(&results.benchmarks, &results.against, *line, metric);
         let ratios: Vec<_> = Metric::ALL.into_iter().map(ratio).collect();
         if ratios.iter().any(Option::is_some) {
-            let numbers = ratios
-                .into_iter()
-                .map(|ratio| ratio.map_or_else(String::new, shown));
+            let numbers = ratios.into_iter().map(shown);
             out += &row(&row_head(line), numbers);
         }
     }
@@ -115,7 +107,7 @@ fn absolute(benchmarks: &[Measurement], system: System, line: Row) -> String {
 
 /// A table of latencies by offered load.
 fn offered(results: &Results, rows: &[Row]) -> String {
-    let mut titles = vec!["offered/s".to_owned()];
+    let mut titles = vec!["of etcd's throughput".to_owned(), "offered/s".to_owned()];
     titles.extend(["p50 ratio", "p99 ratio", "CPU ratio"].map(str::to_owned));
     let systems = systems(results);
     titles.extend(systems.iter().map(|system| system.title().to_owned()));
@@ -124,7 +116,7 @@ fn offered(results: &Results, rows: &[Row]) -> String {
     for line in rows {
         let ratio = |metric| {
             let ratio = ratio::ratio(&results.benchmarks, &results.against, *line, metric);
-            ratio.map_or_else(String::new, shown)
+            shown(ratio)
         };
         let millis = |system: &System| {
             let of = |metric| ratio::spread(&results.benchmarks, *system, *line, metric);
@@ -134,9 +126,13 @@ fn offered(results: &Results, rows: &[Row]) -> String {
             })
         };
 
-        let rate = format!("{:.0}", line.offered_per_sec.unwrap_or_default());
+        let rate = line.offered_per_sec.unwrap_or_default();
+        // Rates are rounded to hundreds, and shares are multiples of 5 %.
+        let share = ratio::best_throughput(&results.benchmarks, line.op)
+            .map(|best| format!("{} %", (rate / best * 20.0).round() * 5.0));
+        let load = [share.unwrap_or_default(), format!("{rate:.0}")];
         let ratios = [Metric::P50, Metric::P99, Metric::Cpu].map(ratio);
-        let numbers = [rate].into_iter().chain(ratios);
+        let numbers = load.into_iter().chain(ratios);
         let title = [line.op.title().to_owned()];
         out += &row(&title, numbers.chain(systems.iter().map(millis)));
     }
@@ -161,25 +157,35 @@ fn scenarios(results: &Results) -> String {
         }
         done.push(&finding.what);
 
-        let find = |system| find(&results.scenarios, system, &finding.what);
-        let others = results.against.iter().filter_map(|system| find(*system));
-        let ratio = find(System::Catena).zip(others.reduce(f64::min));
-        let ratio = ratio.map_or_else(String::new, |(catena, best)| {
-            format!("{:.2}", catena / best)
-        });
-        let value =
-            |system: &System| find(*system).map_or_else(String::new, |value| format!("{value:.1}"));
+        let rounds = |system: &System| values(&results.scenarios, *system, &finding.what);
+        let others: Vec<_> = results.against.iter().map(rounds).collect();
+        let ratios = rounds(&System::Catena)
+            .into_iter()
+            .enumerate()
+            .filter_map(|(round, own)| {
+                let of_round = others
+                    .iter()
+                    .filter_map(|values| values.get(round).copied());
+                Some(own / of_round.reduce(f64::min)?)
+            });
+        let ratio = shown(Spread::of(ratios.collect()));
+
+        let value = |system| {
+            let spread = Spread::of(rounds(system));
+            spread.map_or_else(String::new, |spread| format!("{:.1}", spread.median))
+        };
         let numbers = [ratio].into_iter().chain(systems.iter().map(value));
         out += &row(&[finding.what.clone(), finding.unit.clone()], numbers);
     }
     out
 }
 
-fn find(findings: &[Finding], system: System, what: &str) -> Option<f64> {
+/// A result of one system, by round.
+fn values(findings: &[Finding], system: System, what: &str) -> Vec<f64> {
     let found = findings
         .iter()
-        .find(|finding| finding.system == system && finding.what == what);
-    found.map(|finding| finding.value)
+        .filter(|finding| finding.system == system && finding.what == what);
+    found.map(|finding| finding.value).collect()
 }
 
 /// The measured systems: Catena, those it is compared with, and the baseline if it was measured.
@@ -196,12 +202,9 @@ fn systems(results: &Results) -> Vec<System> {
     systems
 }
 
-/// The median and, in parentheses, the lowest and highest value.
-pub(crate) fn shown(spread: Spread) -> String {
-    format!(
-        "{:.2} ({:.2}–{:.2})",
-        spread.median, spread.low, spread.high
-    )
+/// The text of a cell, which is empty without a result.
+pub(crate) fn shown(spread: Option<Spread>) -> String {
+    spread.map_or_else(String::new, |spread| spread.to_string())
 }
 
 fn row_head(line: &Row) -> [String; 2] {

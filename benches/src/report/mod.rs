@@ -7,6 +7,7 @@
 mod markdown;
 mod plot;
 mod ratio;
+pub(crate) mod svg;
 
 use std::{fs, path::Path};
 
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::{benchmark::Measurement, machine::Machine, system::System};
 
 pub(crate) use markdown::{markdown, shown};
-pub(crate) use ratio::{Row, Spread};
+pub(crate) use ratio::{Spread, best_throughput};
 
 /// All results of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -95,6 +96,8 @@ mod tests {
                 cores: 2,
                 kernel: "6.1".to_owned(),
                 commit: "abc".to_owned(),
+                build: "release".to_owned(),
+                command: "full".to_owned(),
                 fdatasync_us: 100.0,
             },
             against: vec![System::Etcd37],

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::ratio::{self, Metric};
+use super::{
+    ratio::{self, Metric},
+    svg::{colour, document, rectangle, text},
+};
 use crate::{benchmark::Measurement, load::Op, system::System};
 
 const WIDTH: f64 = 720.0;
@@ -66,16 +69,6 @@ fn points(benchmarks: &[Measurement], op: Op) -> BTreeMap<System, Points> {
     found
 }
 
-fn colour(system: System) -> &'static str {
-    match system {
-        System::Catena => "#c0392b",
-        System::Etcd37 => "#2471a3",
-        System::Etcd35 => "#7d8c2c",
-        System::Before => "#5b6770",
-        System::Baseline => "#999999",
-    }
-}
-
 /// The scales of the axes. The latency axis is logarithmic and covers whole decades.
 struct Axes {
     offered_max: f64,
@@ -109,14 +102,9 @@ impl Axes {
 fn plot(benchmarks: &[Measurement], op: Op) -> String {
     let points = points(benchmarks, op);
     let axes = Axes::of(&points);
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" \
-         font-family=\"sans-serif\" font-size=\"12\">\n\
-         <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n"
-    );
 
     let title = format!("{}: latency against offered load, 1 member", op.title());
-    svg += &text(LEFT, TOP - 18.0, "start", &title);
+    let mut svg = text(LEFT, TOP - 18.0, "start", &title);
     svg += &grid(&axes);
 
     for (index, (system, points)) in points.iter().enumerate() {
@@ -127,10 +115,7 @@ fn plot(benchmarks: &[Measurement], op: Op) -> String {
         svg += &line(&axes, p99, colour, "none");
         let y = TOP + 10.0 + 18.0 * index as f64;
         let x = WIDTH - RIGHT + 15.0;
-        svg += &format!(
-            "<rect x=\"{x}\" y=\"{}\" width=\"14\" height=\"4\" fill=\"{colour}\"/>\n",
-            y - 6.0
-        );
+        svg += &rectangle(x, y - 6.0, 14.0, 4.0, colour);
         svg += &text(x + 20.0, y, "start", system.title());
     }
 
@@ -141,7 +126,7 @@ fn plot(benchmarks: &[Measurement], op: Op) -> String {
         "start",
         "offered load in thousand requests per second; p99 solid, p50 dashed",
     );
-    svg + "</svg>\n"
+    document(WIDTH, HEIGHT, &svg)
 }
 
 fn grid(axes: &Axes) -> String {
@@ -186,10 +171,6 @@ fn line(
         "<polyline points=\"{}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\" stroke-dasharray=\"{dashes}\"/>\n",
         indexes.collect::<Vec<_>>().join(" ")
     )
-}
-
-fn text(x: f64, y: f64, anchor: &str, text: &str) -> String {
-    format!("<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\">{text}</text>\n")
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Ratios between systems, computed per round.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{benchmark::Measurement, load::Op, system::System};
@@ -112,6 +114,24 @@ impl Spread {
             high: *values.last()?,
         })
     }
+
+    /// All three values, as multiples of `base`.
+    pub(crate) fn relative_to(self, base: f64) -> Self {
+        Self {
+            median: self.median / base,
+            low: self.low / base,
+            high: self.high / base,
+        }
+    }
+}
+
+/// The median and, in parentheses, the lowest and highest value. The default precision is 2.
+impl fmt::Display for Spread {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { median, low, high } = self;
+        let digits = f.precision().unwrap_or(2);
+        write!(f, "{median:.digits$} ({low:.digits$}–{high:.digits$})")
+    }
 }
 
 /// The results of one system for a row, by round.
@@ -153,6 +173,19 @@ pub(crate) fn ratio(
         Some(metric.of(figures) / best)
     };
     Spread::of(catena.iter().enumerate().filter_map(in_round).collect())
+}
+
+/// The throughput of the faster etcd with one member and 64 clients. It is that of the first round,
+/// so that all rounds of an open loop offer the same load.
+pub(crate) fn best_throughput(all: &[Measurement], op: Op) -> Option<f64> {
+    let line = Row {
+        members: 1,
+        op,
+        clients: 64,
+        offered_per_sec: None,
+    };
+    let first = |system| Some(rounds(all, system, line).first()?.answered_per_sec);
+    System::PEERS.into_iter().filter_map(first).reduce(f64::max)
 }
 
 /// All measured rows, in the order of their first measurement.

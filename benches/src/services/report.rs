@@ -1,7 +1,7 @@
 //! The results as tables.
 
 use super::Server;
-use crate::report::{Spread, shown};
+use crate::report::Spread;
 
 /// The columns of the tables. Latencies are in milliseconds. CPU time is the time of the server's process
 /// for each response, in microseconds.
@@ -32,7 +32,7 @@ pub(crate) fn tables(servers: &[Server], results: &[Vec<ServerMeasurement>]) -> 
         let spreads = cells(|metric| {
             let rounds = results.iter().zip(minimal);
             let ratios = rounds.map(|(own, minimal)| own[metric] / minimal[metric]);
-            shown(spread(ratios))
+            spread(ratios).to_string()
         });
 
         let goal = server.goal.map(|goal| format!("≥ {goal}"));

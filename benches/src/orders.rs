@@ -69,8 +69,12 @@ impl Chain {
         })
     }
 
-    /// Places these orders, and returns a row of the report.
-    pub(crate) async fn measure(&self, numbers: Range<u32>, rate: u32) -> Result<String> {
+    /// Places these orders. Returns a row of the report, and the p99 of their latency.
+    pub(crate) async fn measure(
+        &self,
+        numbers: Range<u32>,
+        rate: u32,
+    ) -> Result<(String, Duration)> {
         let members = self.up.members();
         let (before, start, start_ms) = (members.sample()?, Instant::now(), now_ms());
         let mut requests = JoinSet::new();
@@ -106,16 +110,18 @@ impl Chain {
             .up
             .post(self.up.store_port, "/v3/maintenance/status", "-", json!({}))
             .await?;
-        Ok(format!(
+        let p99 = latencies.quantile(0.99);
+        let row = format!(
             "| {} | {:.0} | {} | {} | {:.2} | {} | {outbox} | {barrier} | {queue} | {} |",
             numbers.end,
             count * 1e3 / (end_ms - start_ms) as f64,
             latencies.quantile(0.5).as_millis(),
-            latencies.quantile(0.99).as_millis(),
+            p99.as_millis(),
             used.servers.as_secs_f64() * 1e3 / count,
             members.anonymous_bytes()? >> 20,
             status["header"]["revision"].as_str().unwrap_or_default(),
-        ))
+        );
+        Ok((row, p99))
     }
 
     /// Waits for the notifications of these orders, and returns the id and the time of each.
