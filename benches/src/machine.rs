@@ -4,6 +4,7 @@ use std::{
     env, fmt,
     fs::{self, File},
     io::Write,
+    path::PathBuf,
     thread,
     time::{Duration, Instant},
 };
@@ -35,8 +36,13 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Collects the data of the current machine.
+    /// Describes a run of [`program::of_working_tree`] on the current machine.
     pub(crate) fn detect() -> Result<Self> {
+        Self::detect_with(program::prebuilt())
+    }
+
+    /// Describes a run of a prebuilt program, or else of the working tree's code.
+    pub(crate) fn detect_with(prebuilt: Option<PathBuf>) -> Result<Self> {
         let cpus = fs::read_to_string("/proc/cpuinfo")?;
         let cpu = cpus
             .lines()
@@ -46,7 +52,7 @@ impl Machine {
             .trim_start_matches(['\t', ':', ' ']);
 
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")?;
-        let program::Origin { commit, build } = program::origin()?;
+        let program::Origin { commit, build } = program::origin(prebuilt)?;
         Ok(Self {
             cpu: cpu.to_owned(),
             cores: thread::available_parallelism()?.get(),

@@ -8,27 +8,32 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use framework::{Tool, git, programs::target_dir};
 
-/// Returns the program that `CATENA_BINARY` names. Without this variable, builds the working tree.
+/// The program that `CATENA_BINARY` names.
+pub(crate) fn prebuilt() -> Option<PathBuf> {
+    env::var_os("CATENA_BINARY").map(PathBuf::from)
+}
+
+/// Returns the [`prebuilt`] program. If there is none, builds the working tree.
 pub(crate) fn of_working_tree() -> Result<PathBuf> {
-    match env::var_os("CATENA_BINARY") {
+    match prebuilt() {
         Some(path) => fs::canonicalize(path).context("CATENA_BINARY"),
         None => build_working_tree("catena"),
     }
 }
 
-/// Where the program of [`of_working_tree`] comes from.
+/// Where a measured program comes from.
 pub(crate) struct Origin {
     pub(crate) commit: String,
     pub(crate) build: String,
 }
 
 /// A program counts as a build of the working tree, unless cargo has installed it from git.
-pub(crate) fn origin() -> Result<Origin> {
+pub(crate) fn origin(prebuilt: Option<PathBuf>) -> Result<Origin> {
     let mut origin = Origin {
         commit: framework::commit()?,
         build: "profile `release`".to_owned(),
     };
-    let Some(program) = env::var_os("CATENA_BINARY").map(PathBuf::from) else {
+    let Some(program) = prebuilt else {
         return Ok(origin);
     };
 

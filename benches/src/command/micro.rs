@@ -38,7 +38,7 @@ impl Micro {
             return Ok(());
         }
 
-        let machine = Machine::detect()?;
+        let machine = Machine::detect_with(None)?;
         let mut out = format!("# Micro-benchmarks\n\n{machine}\n");
         out += &components()?;
         let runtime = Runtime::new()?;

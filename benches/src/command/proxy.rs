@@ -49,6 +49,7 @@ impl Proxy {
         };
         let (cases, proxies) = (selected(&self.cases), selected(&self.proxies));
 
+        let prebuilt = self.catena.clone().or_else(program::prebuilt);
         let (catena, counting_catena) = match self.catena {
             Some(catena) => (catena, self.counting_catena),
             None => (
@@ -65,7 +66,9 @@ impl Proxy {
         print!("{}", left_out.trim_start());
 
         let is_complete = self.cases.is_empty() && self.proxies.is_empty();
-        let machine = is_complete.then(Machine::detect).transpose()?;
+        let machine = is_complete
+            .then(|| Machine::detect_with(prebuilt))
+            .transpose()?;
         let testbed = Testbed::start(&programs)?;
         let mut outcomes = Vec::new();
         for case in cases.into_iter().filter(|case| programs.can_run(*case)) {

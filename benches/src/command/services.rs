@@ -30,7 +30,7 @@ pub(crate) struct Services {
 impl Services {
     /// Measures all servers in rounds, prints the tables and writes them to `services.md`.
     pub(crate) fn run(self) -> Result<()> {
-        let machine = Machine::detect()?;
+        let machine = Machine::detect_with(None)?;
         let testbed = Testbed::start()?;
         let mut results = vec![Vec::new(); testbed.servers.len()];
         for round in 0..self.rounds.max(1) {
