@@ -12,7 +12,7 @@ const HEAD: &str = "\
 
 <!-- Generated from benches/summary.toml and the reports. -->
 
-**Bold results miss their goal.** A result is the median of several rounds, with the lowest and the highest in parentheses. Each heading links
+**Bold results miss their goal.** A result with parentheses is the median of several rounds, with the lowest and the highest. Each heading links
 to a report with the commit, the machine and the method. [The benchmarks](../README.md#what-limits-the-results) explain what limits the results.
 ";
 
