@@ -140,7 +140,7 @@ enum Command {
     /// Control plane of the mesh with 1,000 services and 2,000 simulated proxies, about 2 minutes;
     /// writes the report to benches/results
     Mesh(Mesh),
-    /// Catena compared with the server of Nacos, at 1,000 connections; writes the report to benches/results
+    /// Catena compared with the server of Nacos, at 1,000 connections, about 20 minutes; writes the report to benches/results
     Nacos(Nacos),
     /// Ranking of causes on a directory of labelled faults; writes the report to benches/results
     Causes(Causes),
