@@ -41,6 +41,14 @@ impl Leases {
         self.by_id.contains_key(&id)
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
+    pub(crate) fn ttl_secs(&self, id: i64) -> Option<i64> {
+        self.by_id.get(&id).map(|lease| lease.ttl_secs)
+    }
+
     /// Adds a lease without keys.
     pub(crate) fn grant(&mut self, id: i64, ttl_secs: i64) -> Result<(), Error> {
         if ttl_secs > TTL_SECS_MAX {
@@ -179,6 +187,17 @@ pub struct LeaseView {
     pub remaining_ttl_secs: i64,
     /// Attached keys in ascending order. Empty in lists of leases.
     pub keys: Vec<Bytes>,
+}
+
+/// The keys of a lease at one point in time. They share their memory with the store.
+#[derive(Clone, Debug, Default)]
+pub struct LeaseKeys(pub(crate) OrdSet<Key>);
+
+impl LeaseKeys {
+    /// The keys, in ascending order.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.0.iter().map(|key| &key[..])
+    }
 }
 
 /// A change of a lease. The leader updates the deadlines of the leases accordingly.

@@ -57,9 +57,9 @@ pub use auth::{
     AuthChange, AuthError, AuthInfo, AuthState, AuthVersion, Identity, Operation, TokenId,
 };
 pub use error::{Error, Fatal, ReadError};
-pub use lease::{LeaseChange, LeaseFeed, LeaseView};
+pub use lease::{LeaseChange, LeaseFeed, LeaseKeys, LeaseView};
 pub use member::Members;
-pub use mvcc::{CompactionSlice, ScannedSlice};
+pub use mvcc::{CompactionSlice, ReadCost, ReadMeter, ScannedSlice};
 pub use request::{
     Command, LeaseCheckpoint, Member, MemberChange, Outcome, Position, Request, Response, check,
     quota,

@@ -68,9 +68,14 @@ impl PendingBatches {
         id.seq < self.state.lock().seq_at_snapshot
     }
 
+    /// Whether this process has proposed the batch.
+    pub(crate) fn is_own(&self, id: BatchId) -> bool {
+        id.proposer_id == self.proposer_id
+    }
+
     /// Delivers the outcomes of an applied batch, if this process proposed it.
     pub(crate) fn deliver(&self, id: BatchId, outcomes: Vec<Outcome>) {
-        if id.proposer_id != self.proposer_id {
+        if !self.is_own(id) {
             return;
         }
         let waiting = self.state.lock().waiting.remove(&id.seq);

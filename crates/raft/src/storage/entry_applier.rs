@@ -302,12 +302,14 @@ impl EntryApplier {
         let count = commands.len();
         self.record_in_history(entry, batch_id)?;
 
+        let is_own = batch_id.is_some_and(|id| self.pending.is_own(id));
+        let store_entry = StoreEntry {
+            position: position(&entry.log_id),
+            membership: entry.payload.membership.as_deref().map(wire::encode),
+            commands,
+        };
         let outcomes = self
-            .execute(StoreEntry {
-                position: position(&entry.log_id),
-                membership: entry.payload.membership.as_deref().map(wire::encode),
-                commands,
-            })
+            .execute(store_entry, is_own)
             .map_err(|fatal| self.engine_failed(&fatal))?;
 
         self.observe(entry);
@@ -348,15 +350,25 @@ impl EntryApplier {
     }
 
     /// Executes the commands of an entry. If they may take long, the other tasks of this thread
-    /// move to another thread, so that no heartbeat is delayed.
-    fn execute(&self, entry: StoreEntry) -> Result<Vec<Outcome>, Fatal> {
+    /// move to another thread, so that no heartbeat is delayed. Only this member's own batches have
+    /// outcomes.
+    fn execute(&self, entry: StoreEntry, is_own: bool) -> Result<Vec<Outcome>, Fatal> {
+        let apply = |entry| {
+            let mut store = self.store.lock();
+            if is_own {
+                store.apply(entry)
+            } else {
+                store.apply_unanswered(entry).map(|()| Vec::new())
+            }
+        };
+
         if !entry.commands.iter().any(Command::may_take_long) {
-            return self.store.lock().apply(entry);
+            return apply(entry);
         }
         let mut entry = Some(entry);
         let mut applied = None;
         self.runtime.tasks.in_place(&mut || {
-            applied = entry.take().map(|entry| self.store.lock().apply(entry));
+            applied = entry.take().map(apply);
         });
         applied.expect("in_place runs the closure before it returns")
     }

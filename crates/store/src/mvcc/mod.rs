@@ -55,10 +55,14 @@
 //! `compact 5`, a read at revision 4 fails, although the record of `b` from revision 4 is still
 //! there: `b` has that value at revision 5 too.
 
+mod changes;
 mod compaction;
 mod hash;
 mod index;
 mod interval;
+mod interval_cache;
+mod meter;
+mod page;
 mod range_stream;
 mod read_view;
 mod records;
@@ -66,11 +70,13 @@ mod revision;
 mod txn;
 mod write_txn;
 
+pub(crate) use changes::{CHUNK_BYTES_MAX, CHUNK_REVISIONS_MAX};
 pub(crate) use compaction::Compaction;
 pub use compaction::{CompactionSlice, ScannedSlice};
 pub(crate) use hash::hash_history;
 pub(crate) use index::{IndexBuilder, Key, KeyIndex, KeyVersion};
 pub(crate) use interval::{Interval, IntervalEnd};
+pub use meter::{ReadCost, ReadMeter};
 pub(crate) use range_stream::RangeCursor;
 pub(crate) use read_view::{ReadView, has_revision_filters};
 pub(crate) use records::{EngineView, Layer, RecordRef, RecordStore};

@@ -20,6 +20,7 @@ const STREAM_FIRST_KEYS: usize = 10;
 
 /// The position of a streamed range. All chunks are read at the same revision, each from the newest
 /// state.
+#[derive(Clone)]
 pub(crate) struct RangeCursor {
     request: pb::RangeRequest,
     /// The revision at which all chunks are read.
@@ -76,8 +77,7 @@ impl RangeCursor {
 
         let interval = Interval::new(&self.request.key, &self.request.range_end);
         let mut rest = view
-            .index
-            .range(&interval, self.read_revision)
+            .live(&interval, self.read_revision)
             .map(|(key, key_version)| FoundKey {
                 key,
                 key_version,
@@ -105,6 +105,7 @@ impl RangeCursor {
 
         let kvs = found
             .into_iter()
+            .take_while(|_| !view.is_stopped())
             .map(|found| view.response_pair(&self.request, found))
             .collect::<Result<Vec<_>, _>>()?;
         self.sent += kvs.len();
@@ -144,7 +145,7 @@ impl RangeCursor {
                 None => found.key.len(),
             };
             read.push(found);
-            if bytes >= self.chunk_bytes.saturating_mul(2) {
+            if bytes >= self.chunk_bytes.saturating_mul(2) || view.is_stopped() {
                 break;
             }
         }
@@ -162,14 +163,14 @@ impl RangeCursor {
 
     fn last(&self, view: &ReadView<'_>, kvs: Vec<KeyValue>, more: bool) -> pb::RangeResponse {
         let interval = Interval::new(&self.request.key, &self.request.range_end);
-        let rest = view.index.range(&interval, self.read_revision).count();
+        let rest = view.count(&interval, self.read_revision);
         let before = self.sent - kvs.len();
         pb::RangeResponse {
             header: Some(pb::ResponseHeader {
                 revision: self.revision,
                 ..Default::default()
             }),
-            count: (before + rest) as i64,
+            count: before as i64 + rest,
             kvs,
             more,
         }

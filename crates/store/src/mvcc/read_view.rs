@@ -14,9 +14,12 @@ use catena_api::{
 };
 
 use super::{
-    index::{Key, KeyIndex, KeyVersion},
+    index::{Key, KeyHistory, KeyIndex, KeyVersion},
     interval::Interval,
+    interval_cache::IntervalCache,
+    meter::ReadMeter,
     records::RecordStore,
+    revision::Revision,
 };
 use crate::{Error, Fatal, ReadError};
 
@@ -28,6 +31,10 @@ pub(crate) struct ReadView<'a> {
     /// Current revision.
     pub(crate) revision: i64,
     pub(crate) compacted: i64,
+    /// `None` in a transaction that writes, because its revision is not final.
+    pub(crate) cache: Option<&'a IntervalCache>,
+    /// Once the meter is exceeded, all loops end early, and the caller must discard the result.
+    pub(crate) meter: Option<&'a ReadMeter>,
 }
 
 /// A key in the response with its version and, once it is read, its record.
@@ -44,13 +51,12 @@ impl<'a> ReadView<'a> {
         let interval = Interval::new(&request.key, &request.range_end);
         if request.count_only {
             return Ok(pb::RangeResponse {
-                count: self.index.range(&interval, at).count() as i64,
+                count: self.count(&interval, at),
                 ..Default::default()
             });
         }
 
-        let (mut found, count) = self.find(&interval, at, fetch_limit(request));
-        found.retain(|found| passes_filters(request, &found.key_version));
+        let (mut found, count) = self.find(request, &interval, at, page_limit(request));
         self.sort(request, &mut found)?;
 
         let more =
@@ -59,10 +65,12 @@ impl<'a> ReadView<'a> {
             found.truncate(request.limit as usize);
         }
 
-        let kvs = found
-            .into_iter()
-            .map(|found| self.response_pair(request, found))
-            .collect::<Result<_, Fatal>>()?;
+        let mut kvs = Vec::with_capacity(found.len());
+        for found in found.into_iter().take_while(|_| !self.is_stopped()) {
+            let kv = self.response_pair(request, found)?;
+            self.count_kept(&kv);
+            kvs.push(kv);
+        }
         Ok(pb::RangeResponse {
             header: None,
             kvs,
@@ -81,26 +89,54 @@ impl<'a> ReadView<'a> {
         }
     }
 
-    /// The first keys of an interval, and the number of all its keys.
-    fn find(
+    /// The histories of the keys in an interval, including deleted keys, in ascending order.
+    pub(super) fn histories(
+        &self,
+        interval: &'a Interval,
+    ) -> impl Iterator<Item = (&'a Key, &'a KeyHistory)> {
+        let histories = self.index.histories(interval);
+        histories.take_while(|_| self.visit_key())
+    }
+
+    /// The keys of an interval that existed at the revision `at`, in ascending order.
+    pub(super) fn live(
         &self,
         interval: &'a Interval,
         at: i64,
-        limit: Option<usize>,
-    ) -> (Vec<FoundKey<'a>>, i64) {
-        let mut found = Vec::new();
-        let mut count = 0;
-        for (key, key_version) in self.index.range(interval, at) {
-            count += 1;
-            if limit.is_none_or(|limit| found.len() < limit) {
-                found.push(FoundKey {
-                    key,
-                    key_version,
-                    kv: None,
-                });
-            }
+    ) -> impl Iterator<Item = (&'a Key, KeyVersion)> {
+        self.live_among(self.index.histories(interval), at)
+    }
+
+    pub(super) fn live_among(
+        &self,
+        histories: impl Iterator<Item = (&'a Key, &'a KeyHistory)>,
+        at: i64,
+    ) -> impl Iterator<Item = (&'a Key, KeyVersion)> {
+        histories
+            .take_while(|_| self.visit_key())
+            .filter_map(move |(key, history)| Some((key, history.live_at(at)?)))
+    }
+
+    /// Counts a key. Returns false if the read must stop.
+    pub(super) fn visit_key(&self) -> bool {
+        self.meter.is_none_or(|meter| meter.visit_keys(1))
+    }
+
+    /// Whether the read has exceeded its limit.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.meter.is_some_and(ReadMeter::is_exceeded)
+    }
+
+    pub(super) fn count_record(&self, record: &[u8]) {
+        if let Some(meter) = self.meter {
+            meter.count_record(record.len());
         }
-        (found, count)
+    }
+
+    fn count_kept(&self, kv: &KeyValue) {
+        if let Some(meter) = self.meter {
+            meter.count_kept(kv.as_encoded().len());
+        }
     }
 
     /// Sorts the keys. The sort is stable, so keys with equal sort values stay in key order.
@@ -112,7 +148,12 @@ impl<'a> ReadView<'a> {
         let (target, order) = (request.sort_target(), request.sort_order());
         if target == SortTarget::Value {
             for found in found.iter_mut().filter(|found| found.kv.is_none()) {
-                found.kv = Some(self.record(found.key_version)?);
+                if self.is_stopped() {
+                    return Ok(());
+                }
+                let kv = self.record(found.key_version)?;
+                self.count_kept(&kv);
+                found.kv = Some(kv);
             }
         }
 
@@ -152,7 +193,13 @@ impl<'a> ReadView<'a> {
 
     /// The record of a version that is not a tombstone.
     pub(crate) fn record(&self, key_version: KeyVersion) -> Result<KeyValue, Fatal> {
-        self.records.get(key_version.revision())
+        self.record_at(key_version.revision())
+    }
+
+    pub(super) fn record_at(&self, revision: Revision) -> Result<KeyValue, Fatal> {
+        let kv = self.records.get(revision)?;
+        self.count_record(kv.as_encoded());
+        Ok(kv)
     }
 
     /// The pair of a key at a revision, if the key existed.
@@ -164,17 +211,15 @@ impl<'a> ReadView<'a> {
     }
 }
 
-/// Number of keys to fetch: one more than the limit, which tells whether there are more. Another
-/// sort order or a filter needs all keys.
-fn fetch_limit(request: &pb::RangeRequest) -> Option<usize> {
-    let default_order = request.sort_order() == SortOrder::None
-        || (request.sort_target() == SortTarget::Key && request.sort_order() == SortOrder::Ascend);
-    match usize::try_from(request.limit) {
-        Ok(limit) if limit > 0 && default_order && !has_revision_filters(request) => {
-            Some(limit.saturating_add(1))
-        }
-        _ => None,
-    }
+/// The limit, if it can be applied in the order of the keys. Another order needs all keys, except
+/// that etcd sorts only the first keys if a request has neither a sort order nor a filter.
+fn page_limit(request: &pb::RangeRequest) -> Option<usize> {
+    let limit = usize::try_from(request.limit)
+        .ok()
+        .filter(|limit| *limit > 0)?;
+    let is_by_key = request.sort_target() == SortTarget::Key;
+    let is_plain = request.sort_order() == SortOrder::None && !has_revision_filters(request);
+    (is_by_key || is_plain).then_some(limit)
 }
 
 pub(crate) fn has_revision_filters(request: &pb::RangeRequest) -> bool {
@@ -184,7 +229,7 @@ pub(crate) fn has_revision_filters(request: &pb::RangeRequest) -> bool {
         || request.min_create_revision != 0
 }
 
-fn passes_filters(request: &pb::RangeRequest, key_version: &KeyVersion) -> bool {
+pub(super) fn passes_filters(request: &pb::RangeRequest, key_version: &KeyVersion) -> bool {
     let at_most = |bound: i64, value: i64| bound == 0 || value <= bound;
     let at_least = |bound: i64, value: i64| bound == 0 || value >= bound;
     at_most(request.max_mod_revision, key_version.main)

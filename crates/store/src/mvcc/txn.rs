@@ -98,7 +98,7 @@ fn compares_hold(view: &ReadView<'_>, compares: &[pb::Compare]) -> Result<bool, 
 /// fails, and numbers are compared with 0.
 fn compare_holds(view: &ReadView<'_>, compare: &pb::Compare) -> Result<bool, Fatal> {
     let interval = Interval::new(&compare.key, &compare.range_end);
-    let mut keys = view.index.range(&interval, view.revision).peekable();
+    let mut keys = view.live(&interval, view.revision).peekable();
     if keys.peek().is_none() {
         let is_value = compare.target == CompareTarget::Value as i32;
         return Ok(!is_value && holds(compare, 0.cmp(&number(compare))));
@@ -201,6 +201,7 @@ fn execute(
     let mut responses = Vec::new();
     for op in branch(request, path.succeeded) {
         let answer = match &op.request {
+            Some(Op::RequestRange(_)) if !write_txn.is_answered => continue,
             Some(Op::RequestRange(range)) => {
                 Answer::ResponseRange(answer_range(&write_txn.view(), range)?)
             }

@@ -38,6 +38,8 @@ pub(crate) struct WriteTxn<'a> {
     revision: i64,
     compacted: i64,
     changes: Vec<KeyChange>,
+    /// Whether a client gets the response. If not, ranges and previous pairs are not read.
+    pub(super) is_answered: bool,
 }
 
 impl<'a> WriteTxn<'a> {
@@ -47,6 +49,7 @@ impl<'a> WriteTxn<'a> {
         lease_exists: &'a dyn Fn(i64) -> bool,
         revision: i64,
         compacted: i64,
+        is_answered: bool,
     ) -> Self {
         Self {
             index,
@@ -56,6 +59,7 @@ impl<'a> WriteTxn<'a> {
             compacted,
             // Most commands are one put.
             changes: Vec::with_capacity(1),
+            is_answered,
         }
     }
 
@@ -72,6 +76,8 @@ impl<'a> WriteTxn<'a> {
             records: self.records,
             revision: self.revision + changed,
             compacted: self.compacted,
+            cache: None,
+            meter: None,
         }
     }
 
@@ -95,7 +101,8 @@ impl<'a> WriteTxn<'a> {
     /// Writes a key. If the put keeps the value or the lease of a key that an earlier operation of
     /// the same command has deleted, the new pair has neither.
     pub(crate) fn put(&mut self, request: &pb::PutRequest) -> Result<pb::PutResponse, Fatal> {
-        let needs_previous = request.prev_kv || request.ignore_value || request.ignore_lease;
+        let returns_previous = request.prev_kv && self.is_answered;
+        let needs_previous = returns_previous || request.ignore_value || request.ignore_lease;
         let previous = match needs_previous {
             true => self.current_pair(&request.key)?,
             false => None,
@@ -138,12 +145,12 @@ impl<'a> WriteTxn<'a> {
     ) -> Result<pb::DeleteRangeResponse, Fatal> {
         let interval = Interval::new(&request.key, &request.range_end);
         let view = self.view();
-        let live = view.index.range(&interval, view.revision);
+        let live = view.live(&interval, view.revision);
         let mut keys = Vec::new();
         let mut prev_kvs = Vec::new();
         for (key, key_version) in live {
             keys.push(key.clone());
-            if request.prev_kv {
+            if request.prev_kv && self.is_answered {
                 prev_kvs.push(view.record(key_version)?);
             }
         }

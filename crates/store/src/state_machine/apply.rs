@@ -25,6 +25,8 @@ const PENDING_COMPACTIONS_MAX: usize = 16;
 pub(super) struct Effects {
     pub(super) event_batches: Vec<Arc<EventBatch>>,
     pub(super) lease_changes: Vec<LeaseChange>,
+    /// Whether clients of this member wait for the responses.
+    pub(super) is_answered: bool,
 }
 
 impl Store {
@@ -81,6 +83,7 @@ impl Store {
             &exists,
             metadata.revision,
             metadata.compacted,
+            effects.is_answered,
         );
 
         let response = run(&mut write_txn)?;

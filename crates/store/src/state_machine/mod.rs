@@ -33,4 +33,3 @@ pub use snapshot_loader::SnapshotLoader;
 pub use store::{Entry, Options, ReplacedState, RestoredState, Store};
 
 pub(crate) use shared_state::SharedState;
-pub(crate) use state::State;

@@ -6,8 +6,8 @@ use catena_api::etcd::etcdserverpb as pb;
 
 use super::{SharedState, Snapshot};
 use crate::{
-    AuthError, AuthState, AuthVersion, Fatal, Identity, LeaseFeed, LeaseView, Member, Members,
-    Operation, Position, ReadError, WatchMemoryUsage, WatchStream,
+    AuthError, AuthState, AuthVersion, Fatal, Identity, LeaseFeed, LeaseKeys, LeaseView, Member,
+    Members, Operation, Position, ReadError, ReadMeter, WatchMemoryUsage, WatchStream,
     backend::{Bucket, Sizes, View, Visit},
     mvcc::{self, RangeCursor},
 };
@@ -159,6 +159,28 @@ impl Reader {
         Ok((answer, state.metadata.revision))
     }
 
+    /// Like [`range`](Self::range), but returns `None` if the read exceeds the meter's limit.
+    pub fn range_within(
+        &self,
+        request: &pb::RangeRequest,
+        meter: &ReadMeter,
+    ) -> Option<Result<(pb::RangeResponse, i64), ReadError>> {
+        let state = self.shared.load();
+        let read = state.metered_view(meter).range(request);
+        (!meter.is_exceeded()).then(|| Ok((read?, state.metadata.revision)))
+    }
+
+    /// Like [`txn`](Self::txn), but returns `None` if the read exceeds the meter's limit.
+    pub fn txn_within(
+        &self,
+        request: &pb::TxnRequest,
+        meter: &ReadMeter,
+    ) -> Option<Result<(pb::TxnResponse, i64), ReadError>> {
+        let state = self.shared.load();
+        let read = mvcc::read_only_txn(&state.metered_view(meter), request);
+        (!meter.is_exceeded()).then(|| Ok((read?, state.metadata.revision)))
+    }
+
     /// Executes a range request in chunks of about `chunk_bytes` bytes. etcd uses its maximum
     /// request size.
     pub fn range_stream(
@@ -175,6 +197,29 @@ impl Reader {
     /// The lease with this id, including its keys.
     pub fn lease(&self, id: i64) -> Option<LeaseView> {
         self.shared.load().metadata.leases.view(id)
+    }
+
+    /// The granted seconds of a lease.
+    pub fn lease_ttl_secs(&self, id: i64) -> Option<i64> {
+        self.shared.load().metadata.leases.ttl_secs(id)
+    }
+
+    /// The keys of a lease, without copying them. A lease that does not exist has none.
+    pub fn lease_keys(&self, id: i64) -> LeaseKeys {
+        let state = self.shared.load();
+        LeaseKeys(
+            state
+                .metadata
+                .leases
+                .key_set(id)
+                .cloned()
+                .unwrap_or_default(),
+        )
+    }
+
+    /// Number of leases.
+    pub fn lease_count(&self) -> usize {
+        self.shared.load().metadata.leases.count()
     }
 
     /// Whether the lease exists; cheaper than [`lease`](Self::lease).
@@ -301,9 +346,29 @@ impl Reader {
 /// The last chunk has `more`, `count`, and a header that contains only the revision that was
 /// current when the stream began. If the revision that is read is compacted meanwhile, the stream
 /// ends with an error.
+#[derive(Clone)]
 pub struct RangeStream {
     shared: Arc<SharedState>,
     cursor: RangeCursor,
+}
+
+impl RangeStream {
+    /// Like `next`. If the chunk exceeds the meter's limit, this returns `None`, and the stream
+    /// keeps its position.
+    pub fn next_within(
+        &mut self,
+        meter: &ReadMeter,
+    ) -> Option<Result<pb::RangeResponse, ReadError>> {
+        let state = self.shared.load();
+        let mut cursor = self.cursor.clone();
+        let chunk = cursor.next(&state.metered_view(meter));
+        if meter.is_exceeded() {
+            return None;
+        }
+
+        self.cursor = cursor;
+        chunk
+    }
 }
 
 impl Iterator for RangeStream {

@@ -9,7 +9,7 @@ use crate::{
     alarm::Alarms,
     auth,
     lease::Leases,
-    mvcc::{KeyIndex, ReadView, RecordStore},
+    mvcc::{KeyIndex, ReadMeter, ReadView, RecordStore},
 };
 
 /// The state except the records of keys. A clone is cheap and does not see later changes.
@@ -53,6 +53,15 @@ impl State {
             records: &self.records,
             revision: self.metadata.revision,
             compacted: self.metadata.compacted,
+            cache: Some(&self.records.engine.intervals),
+            meter: None,
+        }
+    }
+
+    pub(crate) fn metered_view<'a>(&'a self, meter: &'a ReadMeter) -> ReadView<'a> {
+        ReadView {
+            meter: Some(meter),
+            ..self.view()
         }
     }
 }

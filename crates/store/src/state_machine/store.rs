@@ -139,6 +139,16 @@ impl Store {
     /// recorded too: its position and, if it has one, its membership. After an error the member
     /// must stop.
     pub fn apply(&mut self, entry: Entry) -> Result<Vec<Outcome>, Fatal> {
+        self.apply_entry(entry, true)
+    }
+
+    /// Like [`apply`](Self::apply), for an entry whose clients another member answers. It does not
+    /// read the ranges and previous pairs that only the responses would contain.
+    pub fn apply_unanswered(&mut self, entry: Entry) -> Result<(), Fatal> {
+        self.apply_entry(entry, false).map(drop)
+    }
+
+    fn apply_entry(&mut self, entry: Entry, is_answered: bool) -> Result<Vec<Outcome>, Fatal> {
         let position = entry.position;
         if let Some(applied) = self
             .metadata
@@ -152,7 +162,10 @@ impl Store {
         }
 
         let (records, _) = self.shared.records();
-        let mut effects = Effects::default();
+        let mut effects = Effects {
+            is_answered,
+            ..Effects::default()
+        };
         let auth_version = self.metadata.auth.version();
         let mut outcomes = Vec::with_capacity(entry.commands.len());
         for command in &entry.commands {

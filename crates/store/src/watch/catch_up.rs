@@ -1,13 +1,12 @@
 //! Reads history for the watches of a stream that are not synced.
 //!
-//! One round reads one chunk of history for all of these watches. The chunk begins at the lowest
-//! revision that one of them still needs. Recent events come from memory, older ones from the
-//! storage engine. The size of a chunk is limited in revisions and in bytes. A watch that has
-//! received all events joins the hub.
+//! In one round, these watches take turns, and each receives one chunk of its own history. The chunk
+//! comes from the recent events in memory, or from the [index and the records](ReadView::changes).
+//! A watch that has received all events joins the hub.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use catena_api::EventType;
+use catena_api::Event;
 use prost::Message;
 
 use super::{
@@ -16,135 +15,113 @@ use super::{
     stream::{Phase, Watch, WatchStream},
 };
 use crate::{
-    Fatal,
-    backend::Visit,
-    mvcc::{Key, KeyChange, Revision},
-    state_machine::State,
+    Fatal, ReadMeter,
+    mvcc::{CHUNK_BYTES_MAX, ReadView},
 };
 
-/// Maximum number of revisions in one round, and so in one response. The value is etcd's.
-const REVISIONS_MAX: usize = 1000;
+/// A round ends after the watch with which it has visited this many keys.
+const ROUND_KEYS_MAX: usize = 16 << 10;
 
-/// Maximum bytes of history that one round reads. It also limits the events that a watch receives
-/// in a round, which are larger than the history if they contain previous pairs. A single revision
-/// may exceed the limit, since its events stay together.
-const BYTES_MAX: usize = 4 << 20;
-
-/// A part of the history. It contains every event from the requested revision up to `last`.
+/// A part of the history. It contains every event of a watch up to the revision `last`.
 struct HistoryChunk {
     batches: Vec<Arc<EventBatch>>,
     last: i64,
 }
 
 impl WatchStream {
+    /// Runs one round.
     pub(super) fn catch_up(
         &mut self,
         bytes_max: usize,
+        meter: &ReadMeter,
         deliveries: &mut Vec<Delivery>,
     ) -> Result<(), Fatal> {
-        let from = self.watches.values().filter_map(|watch| watch.cursor());
-        let Some(from) = from.min() else {
-            return Ok(());
-        };
-
-        let recent = self.shared.hub().recent(from, REVISIONS_MAX);
-        let state = self.shared.load();
-        let from = from.max(state.metadata.compacted);
-        let chunk = match recent {
-            Some((batches, last)) => HistoryChunk { batches, last },
-            None => read(&state, from)?,
-        };
-
+        let keys_max = meter.spent().keys + ROUND_KEYS_MAX;
         let mut bytes = 0;
-        let ids: Vec<i64> = self.watches.keys().copied().collect();
-        for watch_id in ids {
-            if bytes > bytes_max {
+
+        while let Some(&watch_id) = self.catching_up.range(self.next_turn..).next() {
+            self.next_turn = watch_id;
+            if bytes > bytes_max || meter.spent().keys > keys_max || !meter.visit_keys(1) {
+                return Ok(());
+            }
+
+            let delivery = self.advance(watch_id, meter)?;
+            if meter.is_exceeded() {
+                return Ok(());
+            }
+            bytes += delivery.as_ref().map_or(0, Delivery::event_bytes);
+            deliveries.extend(delivery);
+
+            let Some(next_turn) = watch_id.checked_add(1) else {
                 break;
-            }
-            if let Some(delivery) = self.advance(watch_id, &chunk, &state, &mut bytes)? {
-                deliveries.push(delivery);
-            }
-            self.try_join(watch_id, &state);
+            };
+            self.next_turn = next_turn;
         }
+
+        self.next_turn = i64::MIN;
         Ok(())
     }
 
-    /// Delivers the events of a chunk to one watch, and advances the watch.
-    fn advance(
-        &mut self,
-        watch_id: i64,
-        chunk: &HistoryChunk,
-        state: &State,
-        bytes: &mut usize,
-    ) -> Result<Option<Delivery>, Fatal> {
+    /// Delivers the next chunk to a watch. If that exceeds the meter, the watch stays as it is.
+    fn advance(&mut self, watch_id: i64, meter: &ReadMeter) -> Result<Option<Delivery>, Fatal> {
         let Some(watch) = self.watches.get_mut(&watch_id) else {
             return Ok(None);
         };
-        let Some(next) = watch.cursor() else {
+        let Phase::CatchingUp { next } = watch.phase else {
             return Ok(None);
         };
 
-        if next < state.metadata.compacted {
+        // The state is loaded second, so that it has the previous pairs of all recent events.
+        let recent = self.shared.hub().recent_for(&watch.interval, next);
+        let state = self.shared.load();
+        let view = state.metered_view(meter);
+
+        if next < view.compacted {
             watch.phase = Phase::Compacted;
-            self.catching_up -= 1;
+            self.catching_up.remove(&watch_id);
+            self.maybe_inactive.insert(watch_id);
             return Ok(Some(Delivery {
                 watch_id,
                 revision: 0,
                 kind: DeliveryKind::Compacted {
-                    compact_revision: state.metadata.compacted,
+                    compact_revision: view.compacted,
                 },
             }));
         }
-        if next > chunk.last {
-            return Ok(None);
-        }
 
-        let mut events = Vec::new();
-        let mut last = chunk.last;
-        let first = chunk.batches.partition_point(|batch| batch.revision < next);
-        for batch in &chunk.batches[first..] {
-            for event in batch.events() {
-                if watch.filters.pass(event.kind()) && watch.interval.contains(event.key()) {
-                    let event = match watch.prev_kv {
-                        true => event.with_previous(state)?,
-                        false => event.plain(),
-                    };
-                    *bytes += event.encoded_len();
-                    events.push(event);
+        let chunk = match recent {
+            Some((batches, last)) => {
+                if !meter.visit_keys(batches.iter().map(|batch| batch.event_count()).sum()) {
+                    return Ok(None);
                 }
+                HistoryChunk { batches, last }
             }
-
-            if *bytes >= BYTES_MAX {
-                last = batch.revision;
-                break;
-            }
-        }
-
-        watch.phase = Phase::CatchingUp { next: last + 1 };
-        if events.is_empty() {
+            None => watch.read_history(&view, next)?,
+        };
+        let (events, last) = watch.select_events(&chunk, &view)?;
+        if meter.is_exceeded() {
             return Ok(None);
         }
 
-        watch.had_events = true;
-        Ok(Some(Delivery {
+        // A watch that starts in the future is ahead of every chunk.
+        let next = next.max(last + 1);
+        watch.phase = Phase::CatchingUp { next };
+        watch.had_events |= !events.is_empty();
+        let fragment = watch.fragment;
+        if next > view.revision {
+            self.try_join(watch_id, next);
+        }
+
+        Ok((!events.is_empty()).then_some(Delivery {
             watch_id,
-            revision: state.metadata.revision,
-            kind: DeliveryKind::Events {
-                events,
-                fragment: watch.fragment,
-            },
+            revision: view.revision,
+            kind: DeliveryKind::Events { events, fragment },
         }))
     }
 
-    /// Lets a watch join the hub if it has received the whole history.
-    fn try_join(&mut self, watch_id: i64, state: &State) {
+    /// Lets a watch join the hub, unless many revisions were added while it read its last chunk.
+    fn try_join(&mut self, watch_id: i64, next: i64) {
         let Some(watch) = self.watches.get(&watch_id) else {
-            return;
-        };
-        let Some(next) = watch
-            .cursor()
-            .filter(|next| *next > state.metadata.revision)
-        else {
             return;
         };
 
@@ -154,53 +131,48 @@ impl WatchStream {
         }
         if let Some(watch) = self.watches.get_mut(&watch_id) {
             watch.phase = Phase::Synced(watcher);
-            self.catching_up -= 1;
+            self.catching_up.remove(&watch_id);
         }
     }
 }
 
 impl Watch {
-    /// The next revision to read, if the watch is catching up.
-    fn cursor(&self) -> Option<i64> {
-        match self.phase {
-            Phase::CatchingUp { next } => Some(next),
-            Phase::Synced(_) | Phase::Compacted => None,
-        }
+    fn read_history(&self, view: &ReadView<'_>, from: i64) -> Result<HistoryChunk, Fatal> {
+        let chunk = view.changes(&self.interval, from)?;
+        let batch = |(revision, changes)| Arc::new(EventBatch::new(revision, changes));
+        Ok(HistoryChunk {
+            batches: chunk.revisions.into_iter().map(batch).collect(),
+            last: chunk.next.main - 1,
+        })
     }
-}
 
-/// Reads history from the records of a state.
-fn read(state: &State, from: i64) -> Result<HistoryChunk, Fatal> {
-    let mut revisions: BTreeMap<i64, Vec<KeyChange>> = BTreeMap::new();
-    let (mut bytes, mut last) = (0, state.metadata.revision);
-    let first = Revision::first(from);
-    state.records.scan(
-        first,
-        state.metadata.revision,
-        &mut |revision, tombstone, record| {
-            let is_new = !revisions.contains_key(&revision.main);
-            if is_new && (revisions.len() >= REVISIONS_MAX || bytes >= BYTES_MAX) {
-                last = revision.main - 1;
-                return Visit::Stop;
+    /// The events of a chunk that the watch wants, and the revision up to which they are complete.
+    /// Previous pairs make events larger, so this can be before the end of the chunk.
+    fn select_events(
+        &self,
+        chunk: &HistoryChunk,
+        view: &ReadView<'_>,
+    ) -> Result<(Vec<Event>, i64), Fatal> {
+        let mut events = Vec::new();
+        let mut bytes = 0;
+
+        for batch in &chunk.batches {
+            for event in batch.events().take_while(|_| !view.is_stopped()) {
+                if self.filters.pass(event.kind()) && self.interval.contains(event.key()) {
+                    let event = if self.prev_kv {
+                        event.with_previous(view)?
+                    } else {
+                        event.plain()
+                    };
+                    bytes += event.encoded_len();
+                    events.push(event);
+                }
             }
 
-            bytes += record.bytes().len();
-            revisions.entry(revision.main).or_default().push(KeyChange {
-                key: Key::from(record.key()),
-                kind: match tombstone {
-                    true => EventType::Delete,
-                    false => EventType::Put,
-                },
-                kv: record.to_key_value(),
-                lease: 0,
-            });
-            Visit::Continue
-        },
-    )?;
-
-    let batch = |(revision, changes)| Arc::new(EventBatch::new(revision, changes));
-    Ok(HistoryChunk {
-        batches: revisions.into_iter().map(batch).collect(),
-        last,
-    })
+            if bytes >= CHUNK_BYTES_MAX {
+                return Ok((events, batch.revision));
+            }
+        }
+        Ok((events, chunk.last))
+    }
 }

@@ -6,7 +6,10 @@ use bytes::Bytes;
 use catena_api::{Event, EventType, KeyValueView};
 use prost::Message;
 
-use crate::{Fatal, mvcc::KeyChange, state_machine::State};
+use crate::{
+    Fatal,
+    mvcc::{KeyChange, ReadView},
+};
 
 /// Approximate memory of an event beside its record, before it is encoded.
 const EVENT_BYTES: usize = 160;
@@ -59,6 +62,10 @@ impl EventBatch {
         (0..self.changes.len()).filter_map(|index| self.event(index))
     }
 
+    pub(crate) fn event_count(&self) -> usize {
+        self.changes.len()
+    }
+
     /// The event, if the batch has exactly one.
     pub(crate) fn single_event(&self) -> Option<EventRef<'_>> {
         self.event(0).filter(|_| self.changes.len() == 1)
@@ -109,15 +116,15 @@ impl<'a> EventRef<'a> {
     }
 
     /// The event with the previous pair. The pair is left out if its revision has been compacted.
-    pub(crate) fn with_previous(&self, state: &State) -> Result<Event, Fatal> {
-        if self.batch.revision - 1 < state.metadata.compacted {
+    pub(crate) fn with_previous(&self, view: &ReadView<'_>) -> Result<Event, Fatal> {
+        if self.batch.revision - 1 < view.compacted {
             return Ok(self.plain());
         }
         let encoded = &self.batch.encoded()[self.index];
         if let Some(event) = encoded.with_previous.get() {
             return Ok(event.clone());
         }
-        let event = self.encode_with_previous(state)?;
+        let event = self.encode_with_previous(view)?;
         if event.encoded_len() > KEPT_SIZE_RATIO * self.bytes() {
             return Ok(event);
         }
@@ -133,7 +140,7 @@ impl<'a> EventRef<'a> {
 
     /// The previous pair is the one at the previous revision. There is none if the event created
     /// the key.
-    fn encode_with_previous(&self, state: &State) -> Result<Event, Fatal> {
+    fn encode_with_previous(&self, view: &ReadView<'_>) -> Result<Event, Fatal> {
         let revision = self.batch.revision;
         let kv = match self.change.kind {
             EventType::Put => self.change.kv.clone(),
@@ -142,7 +149,7 @@ impl<'a> EventRef<'a> {
         let is_creation = kv.view().create_revision == revision;
         let previous = match is_creation {
             true => None,
-            false => state.view().get(self.key(), revision - 1)?,
+            false => view.get(self.key(), revision - 1)?,
         };
         Ok(Event::new(self.change.kind, &kv, previous.as_ref()))
     }
@@ -195,7 +202,13 @@ mod tests {
         let (batches, _) = shared.hub().recent(3, 2).unwrap();
         let is_kept = |batch: &Arc<EventBatch>| {
             let event = batch.event(0).unwrap();
-            assert!(event.with_previous(&state).unwrap().prev_kv().is_some());
+            assert!(
+                event
+                    .with_previous(&state.view())
+                    .unwrap()
+                    .prev_kv()
+                    .is_some()
+            );
             batch.encoded()[0].with_previous.get().is_some()
         };
         let kept: Vec<bool> = batches.iter().map(is_kept).collect();

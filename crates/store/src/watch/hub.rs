@@ -9,7 +9,7 @@
 //! read the storage engine.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashMap},
     sync::Arc,
 };
 
@@ -20,11 +20,11 @@ use super::{
     interval_tree::IntervalTree,
     queue::{EventIndexes, WatchQueueUsage},
     recent_events::RecentEvents,
-    synced_watcher::SyncedWatcher,
+    synced_watcher::{SyncedWatcher, Watchers},
 };
 use crate::{
     Options,
-    mvcc::{Interval, IntervalEnd},
+    mvcc::{CHUNK_REVISIONS_MAX, Interval, IntervalEnd},
 };
 
 /// Maximum number of revisions that a joining watcher may still miss. The hub delivers them while
@@ -36,7 +36,7 @@ pub(crate) struct Hub {
     /// Revision of the newest published state.
     revision: i64,
     next_serial: u64,
-    keys: HashMap<Bytes, Vec<Arc<SyncedWatcher>>>,
+    keys: HashMap<Bytes, Watchers>,
     range_watchers: IntervalTree,
     recent: RecentEvents,
     /// Number of watches of all streams, synced or not.
@@ -149,7 +149,7 @@ impl Hub {
     /// Calls `visit` for every watcher of the event's key.
     fn for_each_watcher(&self, event: EventRef<'_>, visit: &mut dyn FnMut(&Arc<SyncedWatcher>)) {
         if let Some(watchers) = self.keys.get(event.key()) {
-            watchers.iter().for_each(&mut *visit);
+            watchers.values().for_each(&mut *visit);
         }
         self.range_watchers.for_each_containing(event.key(), visit);
     }
@@ -175,7 +175,8 @@ impl Hub {
         match watcher.interval.end {
             IntervalEnd::Single => {
                 let key = watcher.interval.start.clone();
-                self.keys.entry(key).or_default().push(watcher.clone());
+                let watchers = self.keys.entry(key).or_default();
+                watchers.insert(watcher.id.serial, watcher.clone());
             }
             IntervalEnd::Before(_) | IntervalEnd::Unbounded => {
                 self.range_watchers.insert(watcher.clone())
@@ -184,30 +185,24 @@ impl Hub {
         true
     }
 
-    /// Removes watchers. Those of the same interval are removed in one pass: there may be many, and
-    /// applying entries waits for the hub.
+    /// Removes watchers.
     pub(super) fn remove<'a>(
         &mut self,
         watchers: impl IntoIterator<Item = &'a Arc<SyncedWatcher>>,
     ) {
-        let mut by_interval: HashMap<&Interval, HashSet<u64>> = HashMap::new();
         for watcher in watchers {
-            let serials = by_interval.entry(&watcher.interval).or_default();
-            serials.insert(watcher.id.serial);
-        }
-
-        for (interval, serials) in by_interval {
+            let interval = &watcher.interval;
             match interval.end {
                 IntervalEnd::Single => {
                     if let Some(watchers) = self.keys.get_mut(&interval.start) {
-                        watchers.retain(|watcher| !serials.contains(&watcher.id.serial));
+                        watchers.remove(&watcher.id.serial);
                         if watchers.is_empty() {
                             self.keys.remove(&interval.start);
                         }
                     }
                 }
                 IntervalEnd::Before(_) | IntervalEnd::Unbounded => {
-                    self.range_watchers.remove(interval, &serials);
+                    self.range_watchers.remove(interval, watcher.id.serial);
                 }
             }
         }
@@ -219,11 +214,31 @@ impl Hub {
         self.recent.from(from, max, self.revision)
     }
 
+    /// The next recent batches for a watch that is catching up, unless most of them are probably
+    /// about other keys. Watches that take events from here share their encoding.
+    pub(super) fn recent_for(
+        &self,
+        interval: &Interval,
+        from: i64,
+    ) -> Option<(Vec<Arc<EventBatch>>, i64)> {
+        let (first, _) = self.recent(from, 1)?;
+        let first_event = first.first().and_then(|batch| batch.event(0));
+        let is_busy = first_event.is_some_and(|event| interval.contains(event.key()));
+        let is_near = self.revision - from < JOIN_REVISIONS_MAX as i64;
+        if !is_busy && !is_near {
+            return None;
+        }
+        self.recent(from, CHUNK_REVISIONS_MAX)
+    }
+
     /// Memory used by recent events and by the queues of synced watches.
     pub(crate) fn memory_usage(&self) -> WatchMemoryUsage {
         let mut queues = Vec::new();
         let mut visit = |watcher: &Arc<SyncedWatcher>| queues.push(watcher.queue.memory_usage());
-        self.keys.values().flatten().for_each(&mut visit);
+        self.keys
+            .values()
+            .flat_map(Watchers::values)
+            .for_each(&mut visit);
         self.range_watchers.for_each(&mut visit);
         WatchMemoryUsage {
             recent_bytes: self.recent.bytes,
@@ -234,7 +249,9 @@ impl Hub {
     /// Continues with another state, after a snapshot was installed. Every watcher has to read
     /// history from the revision after the last one that it has received.
     pub(crate) fn reset(&mut self, revision: i64) {
-        let by_key = std::mem::take(&mut self.keys).into_values().flatten();
+        let by_key = std::mem::take(&mut self.keys)
+            .into_values()
+            .flat_map(Watchers::into_values);
         for watcher in by_key.chain(self.range_watchers.drain()) {
             watcher.mark_lagging(self.revision + 1);
         }

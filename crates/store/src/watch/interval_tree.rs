@@ -6,12 +6,11 @@
 //! depends only on its contents.
 
 use std::{
-    collections::HashSet,
     hash::{DefaultHasher, Hash, Hasher},
     sync::Arc,
 };
 
-use super::synced_watcher::SyncedWatcher;
+use super::synced_watcher::{SyncedWatcher, Watchers};
 use crate::mvcc::{Interval, IntervalEnd};
 
 type Subtree = Option<Box<Node>>;
@@ -27,7 +26,7 @@ struct Node {
     priority: u64,
     /// The greatest end in this subtree.
     max_end: IntervalEnd,
-    watchers: Vec<Arc<SyncedWatcher>>,
+    watchers: Watchers,
     left: Subtree,
     right: Subtree,
 }
@@ -42,10 +41,10 @@ impl IntervalTree {
         self.root = Some(insert(root, watcher));
     }
 
-    /// Removes the watchers of an interval that have one of the serial numbers.
-    pub(super) fn remove(&mut self, interval: &Interval, serials: &HashSet<u64>) {
+    /// Removes the watcher of an interval that has this serial number.
+    pub(super) fn remove(&mut self, interval: &Interval, serial: u64) {
         let root = self.root.take();
-        self.root = remove(root, interval, serials);
+        self.root = remove(root, interval, serial);
     }
 
     /// Calls `visit` for the watchers whose interval contains the key.
@@ -69,7 +68,7 @@ impl IntervalTree {
         while let Some(mut node) = rest.pop() {
             rest.extend(node.left.take());
             rest.extend(node.right.take());
-            all.append(&mut node.watchers);
+            all.extend(node.watchers.into_values());
         }
         all
     }
@@ -83,7 +82,7 @@ impl Node {
             interval: watcher.interval.clone(),
             priority: hasher.finish(),
             max_end: watcher.interval.end.clone(),
-            watchers: vec![watcher],
+            watchers: Watchers::from([(watcher.id.serial, watcher)]),
             left: None,
             right: None,
         }
@@ -112,7 +111,7 @@ fn insert(link: Subtree, watcher: Arc<SyncedWatcher>) -> Box<Node> {
 
     match node.order(&watcher.interval) {
         std::cmp::Ordering::Equal => {
-            node.watchers.push(watcher);
+            node.watchers.insert(watcher.id.serial, watcher);
             node
         }
         std::cmp::Ordering::Less => {
@@ -152,18 +151,17 @@ fn rotate_left(mut node: Box<Node>, mut right: Box<Node>) -> Box<Node> {
     right.with_max_end()
 }
 
-fn remove(link: Subtree, interval: &Interval, serials: &HashSet<u64>) -> Subtree {
+fn remove(link: Subtree, interval: &Interval, serial: u64) -> Subtree {
     let mut node = link?;
     match node.order(interval) {
         std::cmp::Ordering::Equal => {
-            node.watchers
-                .retain(|watcher| !serials.contains(&watcher.id.serial));
+            node.watchers.remove(&serial);
             if node.watchers.is_empty() {
                 return merge(node.left, node.right);
             }
         }
-        std::cmp::Ordering::Less => node.left = remove(node.left.take(), interval, serials),
-        std::cmp::Ordering::Greater => node.right = remove(node.right.take(), interval, serials),
+        std::cmp::Ordering::Less => node.left = remove(node.left.take(), interval, serial),
+        std::cmp::Ordering::Greater => node.right = remove(node.right.take(), interval, serial),
     }
     Some(node.with_max_end())
 }
@@ -196,7 +194,7 @@ fn for_each_containing(link: &Subtree, key: &[u8], visit: &mut dyn FnMut(&Arc<Sy
     for_each_containing(&node.left, key, visit);
     if node.interval.start <= key {
         if node.interval.contains(key) {
-            node.watchers.iter().for_each(&mut *visit);
+            node.watchers.values().for_each(&mut *visit);
         }
         for_each_containing(&node.right, key, visit);
     }
@@ -205,7 +203,7 @@ fn for_each_containing(link: &Subtree, key: &[u8], visit: &mut dyn FnMut(&Arc<Sy
 fn for_each(link: &Subtree, visit: &mut dyn FnMut(&Arc<SyncedWatcher>)) {
     if let Some(node) = link {
         for_each(&node.left, visit);
-        node.watchers.iter().for_each(&mut *visit);
+        node.watchers.values().for_each(&mut *visit);
         for_each(&node.right, visit);
     }
 }
@@ -250,7 +248,7 @@ mod tests {
         for id in 0..3000 {
             if next(3) == 0 && !plain.is_empty() {
                 let victim = plain.swap_remove(next(plain.len() as u32) as usize);
-                range_watchers.remove(&victim.interval, &HashSet::from([victim.id.serial]));
+                range_watchers.remove(&victim.interval, victim.id.serial);
             } else {
                 let start = 1 + next(60) as u8;
                 let end = if next(9) == 0 {

@@ -1,7 +1,7 @@
 //! A watch stream and its watches.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     future::poll_fn,
     sync::Arc,
     task::{Context, Poll, Waker},
@@ -16,7 +16,10 @@ use super::{
     queue::{EventIndexes, QueueItem, Ready, Scope, WatchQueue, WatcherId},
     synced_watcher::{EventFilters, SyncedWatcher},
 };
-use crate::{AuthError, Fatal, Identity, Operation, mvcc::Interval, state_machine::SharedState};
+use crate::{
+    AuthError, Fatal, Identity, Operation, ReadCost, ReadMeter, mvcc::Interval,
+    state_machine::SharedState,
+};
 
 /// Maximum number of watches on one stream. Each takes a few hundred bytes, so millions of them on
 /// one connection must be impossible.
@@ -40,11 +43,16 @@ pub struct WatchStream {
     queue: Arc<WatchQueue>,
     pub(super) watches: BTreeMap<i64, Watch>,
     next_auto_id: i64,
-    /// Number of watches that are catching up.
-    pub(super) catching_up: usize,
-    /// Number of watches that started in the past. A progress notification for the whole stream is
-    /// not valid for a watch that starts in the past after the notification was queued. So a
-    /// notification with an older epoch is dropped.
+    /// The ids of the watches that are catching up.
+    pub(super) catching_up: BTreeSet<i64>,
+    /// The next round of catching up begins with this id, or the next higher one.
+    pub(super) next_turn: i64,
+    /// The ids of the watches that a compaction has ended, or whose start may still be in the future.
+    /// A progress request checks only these.
+    pub(super) maybe_inactive: BTreeSet<i64>,
+    /// Counts how often a watch has begun to catch up. A progress notification for the whole stream
+    /// is not valid for a watch that has begun to catch up while the notification was in the queue.
+    /// So a notification with an older epoch is dropped.
     epoch: u64,
 }
 
@@ -94,7 +102,9 @@ impl WatchStream {
             queue: Arc::new(WatchQueue::new(queue_bytes)),
             watches: BTreeMap::new(),
             next_auto_id: 0,
-            catching_up: 0,
+            catching_up: BTreeSet::new(),
+            next_turn: i64::MIN,
+            maybe_inactive: BTreeSet::new(),
             epoch: 0,
         }
     }
@@ -196,11 +206,15 @@ impl WatchStream {
             hub.join(&watcher);
             Phase::Synced(watcher)
         } else {
-            self.catching_up += 1;
+            self.catching_up.insert(watch_id);
             self.epoch += 1;
             Phase::CatchingUp { next: start }
         };
         drop(hub);
+
+        if request.start_revision > revision {
+            self.maybe_inactive.insert(watch_id);
+        }
 
         let watch = Watch {
             id: watcher_id,
@@ -221,12 +235,13 @@ impl WatchStream {
     /// Cancels a watch. Returns `None` if there is no watch with this id.
     pub fn cancel(&mut self, watch_id: i64) -> Option<pb::WatchResponse> {
         let watch = self.watches.remove(&watch_id)?;
+        self.catching_up.remove(&watch_id);
+        self.maybe_inactive.remove(&watch_id);
+
         let mut hub = self.shared.hub();
         hub.release_watches(1);
-        match &watch.phase {
-            Phase::Synced(watcher) => hub.remove([watcher]),
-            Phase::CatchingUp { .. } => self.catching_up -= 1,
-            Phase::Compacted => {}
+        if let Phase::Synced(watcher) = &watch.phase {
+            hub.remove([watcher]);
         }
         Some(pb::WatchResponse {
             header: header(hub.revision()),
@@ -242,11 +257,16 @@ impl WatchStream {
     pub fn progress(&mut self) {
         let hub = self.shared.hub();
         let revision = hub.revision();
-        let all = self
-            .watches
-            .values()
-            .all(|watch| watch.accepts_progress(revision));
-        if all && !self.watches.is_empty() && !self.queue.is_progress_full() {
+        while let Some(watch_id) = self.maybe_inactive.first() {
+            let watch = self.watches.get(watch_id);
+            if watch.is_some_and(|watch| !watch.accepts_progress(revision)) {
+                return;
+            }
+            self.maybe_inactive.pop_first();
+        }
+
+        let are_all_synced = self.catching_up.is_empty() && !self.watches.is_empty();
+        if are_all_synced && !self.queue.is_progress_full() {
             let epoch = self.epoch;
             self.queue.push_progress(Scope::Stream { epoch }, revision);
         }
@@ -286,6 +306,20 @@ impl WatchStream {
     /// Returns the next messages, about `bytes_max` bytes, but at least one if there is any. May
     /// read history from the storage engine.
     pub fn poll(&mut self, bytes_max: usize) -> Result<Vec<Delivery>, Fatal> {
+        self.poll_within(bytes_max, &ReadMeter::new(ReadCost::UNLIMITED))
+    }
+
+    /// Like [`poll`](Self::poll), but stops before the first message that exceeds the meter's limit.
+    /// The next call begins with that message, so it needs a higher limit.
+    pub fn poll_within(
+        &mut self,
+        bytes_max: usize,
+        meter: &ReadMeter,
+    ) -> Result<Vec<Delivery>, Fatal> {
+        if meter.is_exceeded() {
+            return Ok(Vec::new());
+        }
+
         let mut items = Vec::new();
         let drained_bytes = self.queue.drain(bytes_max.max(1), &mut items);
         let mut items = items.into_iter();
@@ -294,9 +328,13 @@ impl WatchStream {
         let mut bytes = 0;
         // The queue does not know the size of previous pairs, so this may end before the last item.
         while bytes <= bytes_max
-            && let Some(item) = items.next()
+            && let Some(item) = items.as_slice().first()
         {
-            let delivery = self.deliver(item)?;
+            let delivery = self.deliver(item, meter)?;
+            if meter.is_exceeded() {
+                break;
+            }
+            items.next();
             bytes += delivery.as_ref().map_or(0, Delivery::event_bytes);
             deliveries.extend(delivery);
         }
@@ -304,27 +342,28 @@ impl WatchStream {
         if items.len() > 0 {
             self.queue.put_back(items);
         }
-        if self.catching_up > 0 {
+        if !self.catching_up.is_empty() {
             let bytes_left = bytes_max.saturating_sub(bytes.max(drained_bytes));
-            self.catch_up(bytes_left, &mut deliveries)?;
+            self.catch_up(bytes_left, meter, &mut deliveries)?;
         }
         Ok(deliveries)
     }
 
-    fn deliver(&mut self, item: QueueItem) -> Result<Option<Delivery>, Fatal> {
-        match item {
+    fn deliver(&mut self, item: &QueueItem, meter: &ReadMeter) -> Result<Option<Delivery>, Fatal> {
+        match *item {
             QueueItem::Events {
                 watcher_id,
-                batch,
-                indexes,
+                ref batch,
+                ref indexes,
             } => match find_watch(&mut self.watches, watcher_id) {
-                Some(watch) => deliver_events(watch, &batch, &indexes, &self.shared).map(Some),
+                Some(watch) => deliver_events(watch, batch, indexes, &self.shared, meter),
                 None => Ok(None),
             },
             QueueItem::Lagging { watcher_id, next } => {
                 if let Some(watch) = find_watch(&mut self.watches, watcher_id) {
                     watch.phase = Phase::CatchingUp { next };
-                    self.catching_up += 1;
+                    self.catching_up.insert(watcher_id.watch_id);
+                    self.epoch += 1;
                 }
                 Ok(None)
             }
@@ -361,7 +400,7 @@ impl WatchStream {
     /// of an earlier one, to be woken.
     pub fn poll_ready(&self, cx: &Context<'_>) -> Poll<Ready> {
         let ready = self.queue.poll_ready(cx);
-        match (ready, self.catching_up) {
+        match (ready, self.catching_up.len()) {
             (_, 0) => ready,
             (Poll::Ready(ready), _) => Poll::Ready(Ready { due: true, ..ready }),
             (Poll::Pending, _) => Poll::Ready(Ready {
@@ -408,7 +447,15 @@ fn deliver_events(
     batch: &EventBatch,
     indexes: &EventIndexes,
     shared: &SharedState,
-) -> Result<Delivery, Fatal> {
+    meter: &ReadMeter,
+) -> Result<Option<Delivery>, Fatal> {
+    // One revision can have any number of events, if it deletes a range.
+    if let EventIndexes::Many(indexes) = indexes
+        && !meter.visit_keys(indexes.len())
+    {
+        return Ok(None);
+    }
+
     watch.had_events = true;
     let indexes = indexes.as_slice().iter();
     let selected = indexes.filter_map(|index| batch.event(*index as usize));
@@ -416,19 +463,22 @@ fn deliver_events(
         false => selected.map(|event| event.plain()).collect(),
         true => {
             let state = shared.load();
-            let events = selected.map(|event| event.with_previous(&state));
+            let view = state.metered_view(meter);
+            let events = selected
+                .take_while(|_| !meter.is_exceeded())
+                .map(|event| event.with_previous(&view));
             events.collect::<Result<_, Fatal>>()?
         }
     };
 
-    Ok(Delivery {
+    Ok(Some(Delivery {
         watch_id: watch.id.watch_id,
         revision: batch.revision,
         kind: DeliveryKind::Events {
             events,
             fragment: watch.fragment,
         },
-    })
+    }))
 }
 
 impl Drop for WatchStream {

@@ -1,8 +1,11 @@
 //! A synced watcher, as the hub sees it.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use catena_api::EventType;
@@ -19,6 +22,9 @@ pub(super) struct EventFilters {
     pub(super) no_put: bool,
     pub(super) no_delete: bool,
 }
+
+/// The watchers of one interval, by their serial numbers.
+pub(super) type Watchers = BTreeMap<u64, Arc<SyncedWatcher>>;
 
 /// A synced watcher.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use catena_api::{Event, EventType, etcd::etcdserverpb as pb};
-use catena_store::{Delivery, DeliveryKind, Options, Request, WatchStream};
+use catena_store::{Delivery, DeliveryKind, Options, ReadCost, ReadMeter, Request, WatchStream};
 use proptest::prelude::*;
 
 use crate::{requests, test_member::TestMember};
@@ -40,6 +40,12 @@ enum Step {
         stream: usize,
         bytes: usize,
     },
+    /// A poll that stops after this much work.
+    PollWithin {
+        stream: usize,
+        keys: usize,
+        records: usize,
+    },
     Install,
 }
 
@@ -69,6 +75,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (stream.clone(), 0..5_usize).prop_map(|(stream, index)| Step::Cancel { stream, index }),
         2 => stream.clone().prop_map(Step::Progress),
         2 => stream.clone().prop_map(Step::Tick),
+        7 => (stream.clone(), 0..20_usize, 0..6_usize).prop_map(|(stream, keys, records)| Step::PollWithin { stream, keys, records }),
         14 => (stream, 0..2000_usize).prop_map(|(stream, bytes)| Step::Poll { stream, bytes }),
         1 => Just(Step::Install),
     ]
@@ -200,6 +207,20 @@ impl Run {
             Step::Tick(stream) => self.streams[stream].tick(),
             Step::Poll { stream, bytes } => {
                 self.poll(stream, bytes);
+            }
+            Step::PollWithin {
+                stream,
+                keys,
+                records,
+            } => {
+                let meter = ReadMeter::new(ReadCost {
+                    keys,
+                    records,
+                    ..ReadCost::UNLIMITED
+                });
+                for delivery in self.streams[stream].poll_within(2000, &meter).unwrap() {
+                    self.take(stream, delivery);
+                }
             }
             Step::Install => {
                 let mut leader = TestMember::new(self.member.options.clone());
@@ -463,8 +484,8 @@ fn previous_pairs_count_towards_the_size_of_messages() {
         assert_eq!(events(&mut synced), expected);
     }
 
-    // A watch that catches up receives events until they have 4 MiB.
-    for expected in [4, 2, 0] {
+    // A watch that catches up receives events until they have 1 MiB.
+    for expected in [1, 1, 1, 1, 1, 1, 0] {
         assert_eq!(events(&mut late), expected);
     }
 }

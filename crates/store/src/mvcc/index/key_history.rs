@@ -24,6 +24,7 @@ use std::{
 };
 
 use super::{key_version::KeyVersion, packed_versions::PackedVersions};
+use crate::mvcc::revision::Revision;
 
 /// Number of versions that can be appended before the key gets a new history.
 const SLOTS: usize = 3;
@@ -117,6 +118,31 @@ impl KeyHistory {
     /// The newest version at or before `main`.
     pub(crate) fn at(&self, main: i64) -> Option<KeyVersion> {
         self.last_matching(|key_version| key_version.main <= main)
+    }
+
+    /// The version at `main`, if the key existed.
+    pub(crate) fn live_at(&self, main: i64) -> Option<KeyVersion> {
+        self.at(main)
+            .filter(|key_version| !key_version.is_tombstone())
+    }
+
+    /// Whether there is a version at or after `main`. It may be newer than the reader's snapshot.
+    pub(crate) fn has_changed_since(&self, main: i64) -> bool {
+        self.unpacked().any(|key_version| key_version.main >= main)
+    }
+
+    /// The oldest version at or after `from`. It may be newer than the reader's snapshot.
+    pub(crate) fn first_from(&self, from: Revision) -> Option<KeyVersion> {
+        let is_earlier = |key_version: &KeyVersion| key_version.revision() < from;
+        if is_earlier(&self.first()) {
+            return self
+                .slot_versions()
+                .find(|key_version| !is_earlier(key_version));
+        }
+
+        let runs = self.packed_runs();
+        let packed = runs.map_while(|packed| packed.first_not_matching(is_earlier));
+        packed.last().or(Some(self.first()))
     }
 
     /// The newest version that satisfies `matches`. If `matches` is true for a version, it must be

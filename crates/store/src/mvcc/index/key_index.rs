@@ -152,26 +152,18 @@ impl KeyIndex {
 
     /// The version of a key at `main`, if the key existed.
     pub(crate) fn live(&self, key: &[u8], main: i64) -> Option<KeyVersion> {
-        self.history(key)?
-            .at(main)
-            .filter(|key_version| !key_version.is_tombstone())
+        self.history(key)?.live_at(main)
     }
 
-    /// The keys of an interval that existed at `main`, in ascending order.
-    pub(crate) fn range<'a>(
+    /// The histories of the keys in an interval, including deleted keys, in ascending order.
+    pub(crate) fn histories<'a>(
         &'a self,
         interval: &'a Interval,
-        main: i64,
-    ) -> impl Iterator<Item = (&'a Key, KeyVersion)> + use<'a> {
+    ) -> impl DoubleEndedIterator<Item = (&'a Key, &'a KeyHistory)> + use<'a> {
         let keys = (!interval.is_empty()).then(|| self.keys.range::<_, [u8]>(interval.bounds()));
         keys.into_iter()
             .flatten()
-            .filter_map(move |(key, history)| {
-                let key_version = history
-                    .at(main)
-                    .filter(|key_version| !key_version.is_tombstone())?;
-                Some((key, key_version))
-            })
+            .map(|(key, history)| (key, history.as_ref()))
     }
 
     /// Whether a compaction at `main` keeps this record of the key. The record must be at or below

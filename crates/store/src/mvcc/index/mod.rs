@@ -16,5 +16,6 @@ mod key_index;
 mod key_version;
 mod packed_versions;
 
+pub(crate) use key_history::KeyHistory;
 pub(crate) use key_index::{IndexBuilder, Key, KeyIndex};
 pub(crate) use key_version::KeyVersion;

@@ -71,6 +71,23 @@ impl PackedVersions {
         &self,
         matches: impl Fn(&KeyVersion) -> bool,
     ) -> Option<KeyVersion> {
+        let block = self.matching_blocks(&matches).checked_sub(1)?;
+        self.block(block).take_while(matches).last()
+    }
+
+    /// The version that follows [`last_matching`](Self::last_matching).
+    pub(super) fn first_not_matching(
+        &self,
+        matches: impl Fn(&KeyVersion) -> bool,
+    ) -> Option<KeyVersion> {
+        let first_block = self.matching_blocks(&matches).saturating_sub(1);
+        (first_block..self.block_count())
+            .flat_map(|number| self.block(number))
+            .find(|key_version| !matches(key_version))
+    }
+
+    /// The number of blocks whose first version satisfies `matches`.
+    fn matching_blocks(&self, matches: impl Fn(&KeyVersion) -> bool) -> usize {
         let (mut low, mut high) = (0, self.block_count());
         while low < high {
             let middle = low.midpoint(high);
@@ -84,9 +101,7 @@ impl PackedVersions {
                 high = middle;
             }
         }
-
-        let block = low.checked_sub(1)?;
-        self.block(block).take_while(matches).last()
+        low
     }
 
     fn block_count(&self) -> usize {

@@ -6,6 +6,7 @@ use super::cache::RecordCache;
 use crate::{
     Fatal,
     backend::{Backend, View},
+    mvcc::interval_cache::IntervalCache,
 };
 
 /// An engine and a view of it. The view is replaced after each flush, so it keeps at most the
@@ -15,6 +16,8 @@ pub(crate) struct EngineView {
     pub(super) view: Box<dyn View>,
     /// The cache of this engine, shared by all its views.
     pub(super) cache: Arc<RecordCache>,
+    /// Shared in the same way.
+    pub(crate) intervals: Arc<IntervalCache>,
 }
 
 impl EngineView {
@@ -25,6 +28,7 @@ impl EngineView {
             backend,
             view,
             cache,
+            intervals: Arc::default(),
         })
     }
 
@@ -35,6 +39,7 @@ impl EngineView {
             view: backend.view()?,
             backend,
             cache: self.cache.clone(),
+            intervals: self.intervals.clone(),
         })
     }
 
