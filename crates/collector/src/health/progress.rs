@@ -12,6 +12,8 @@ const CHECK_DISK: &str = "check its disk, for example with `dmesg` and `iostat -
 const CHECK_LAG: &str = "read its log, and check its disk and its link to the leader";
 const START_OTHERS: &str = "start all other members, and check that they reach this one: it needs \
     the lost entries from them (docs/store/rollbacks.md)";
+const CHOOSE_DATA: &str = "stop the side whose data you do not want, and rebuild its members \
+    (docs/store/rollbacks.md)";
 const OPEN_PORT: &str = "check that it reaches the peer port of the leader";
 
 /// What a member reports about its progress. etcd and 0.5.0 report nothing, which counts as healthy.
@@ -23,6 +25,7 @@ pub struct Progress {
     lag_entries: f64,
     is_leader_unreachable: bool,
     lacks_lost_entries: bool,
+    has_restore_conflict: bool,
     /// The seconds since it returned with an earlier state of its disk.
     pub(super) rollback_seconds: Option<f64>,
 }
@@ -37,6 +40,7 @@ impl Progress {
             lag_entries: value("catena_server_lag_entries"),
             is_leader_unreachable: value("catena_server_leader_unreachable") > 0.0,
             lacks_lost_entries: value("catena_server_rollback_pending") > 0.0,
+            has_restore_conflict: value("catena_server_restore_conflict") > 0.0,
             rollback_seconds: gauge("catena_server_rollback_age_seconds").filter(|age| *age >= 0.0),
         }
     }
@@ -50,7 +54,12 @@ impl Progress {
             ..
         } = self;
 
-        if self.is_sync_hanging() {
+        if self.has_restore_conflict {
+            Some((
+                "it was restored, and members with other data are running".to_owned(),
+                CHOOSE_DATA,
+            ))
+        } else if self.is_sync_hanging() {
             Some((
                 format!("a sync of its disk has hung for {sync_seconds} s"),
                 CHECK_DISK,

@@ -48,6 +48,7 @@ fn each_fault_of_a_member_is_found_and_has_advice() {
         ("catena_server_lag_entries 3", ""),
         ("catena_server_lag_entries 9000", "Warning member m2"),
         ("catena_server_lag_entries 3\ncatena_server_stalled_seconds 30", "Failure member m2"),
+        ("catena_server_restore_conflict 1", "Failure member m2"),
         ("catena_server_leader_unreachable 1", "Failure member m2"),
         ("catena_server_hashes_differ 1", "Failure member m2 keys"),
         ("catena_server_rollback_pending 1", "Failure member m2"),

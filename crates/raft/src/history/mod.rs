@@ -20,11 +20,13 @@
 //!
 //! - [`HistoryGuard`] holds what this member knows, and decides;
 //! - [`log_order`] refuses writes that would move the own log backwards;
+//! - [`old_members`] reports members from before a restore, to which a restored member never yields;
 //! - [`records`] has the files that carry this knowledge over a restart.
 
 mod guard;
 mod log_order;
 mod majority;
+mod old_members;
 pub(crate) mod records;
 pub(crate) mod report;
 mod terms;

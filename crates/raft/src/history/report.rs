@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Acknowledged, PeerKind,
     majority::{self, Voters},
+    old_members::OldMembers,
     terms::AppliedTerms,
 };
 use crate::{
@@ -52,6 +53,7 @@ pub(crate) struct Reports {
     peers: Mutex<BTreeMap<u64, Received>>,
     /// Whether the first round after the start has ended.
     has_asked_all: watch::Sender<bool>,
+    pub(crate) old_members: OldMembers,
 }
 
 #[derive(Clone, Copy)]
@@ -67,6 +69,7 @@ impl Reports {
         Self {
             peers: Mutex::default(),
             has_asked_all: watch::Sender::new(false),
+            old_members: OldMembers::default(),
         }
     }
 
@@ -100,6 +103,14 @@ pub struct Introducer(Arc<Mutex<Weak<Shared>>>);
 impl Introducer {
     pub(crate) fn attach(&self, shared: &Arc<Shared>) {
         *self.0.lock() = Arc::downgrade(shared);
+    }
+
+    /// Records that this restored member has met a member from before the restore.
+    pub(crate) fn note_old_member(&self, peer: u64) {
+        let member = self.0.lock().upgrade();
+        if let Some(shared) = member {
+            shared.reports.old_members.note_contact(peer, shared.now());
+        }
     }
 
     /// Exchanges reports through `call`, which takes a method and a request. After an error, the
@@ -198,6 +209,9 @@ pub(crate) async fn answer(shared: &Shared, from: u64, body: &[u8]) -> Result<By
         .map_err(|error| NetError::Refused(format!("request {error}")))?;
     if !report.is_stranger {
         meet(shared, from, &report).await;
+    } else if shared.applier.history.is_restored() {
+        // The sender knows the data directory that the restore has replaced.
+        shared.reports.old_members.note_contact(from, shared.now());
     } else if is_sole_voter(shared) {
         // This member has lost its data, and has founded its cluster again. Other members learn of
         // such a loss from their own calls, but a sole voter makes none.

@@ -125,6 +125,12 @@ impl Node {
         self.inner.shared.health()
     }
 
+    /// Whether this member was restored, and members from before the restore are running.
+    pub fn has_restore_conflict(&self) -> bool {
+        let shared = &self.inner.shared;
+        shared.reports.old_members.are_running(shared.now())
+    }
+
     /// Whether this member leads, and may have missed requests of its followers in the last seconds.
     pub fn may_be_unreachable(&self) -> bool {
         self.inner.shared.may_be_unreachable()

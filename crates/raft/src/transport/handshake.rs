@@ -40,6 +40,10 @@ impl HandshakeService {
         }
 
         if hello.cluster_id != own.cluster_id {
+            // A restore with other members or another token gives the cluster another id.
+            if self.shared.is_restored {
+                self.shared.introducer.note_old_member(hello.from);
+            }
             return Err(format!(
                 "{CLUSTER_MISMATCH}: {:x} is in cluster {:x}, {:x} in cluster {:x}; check \
                  --initial-cluster and --initial-cluster-token",
@@ -74,7 +78,7 @@ impl HandshakeService {
             IncarnationCheck::Unknown if !is_listed() => Ok(()),
             // A stale incarnation would block the caller's own restore. So a restored member records
             // only the peers that accept its calls.
-            IncarnationCheck::Unknown if self.shared.restored.is_some() => {
+            IncarnationCheck::Unknown if self.shared.is_restored => {
                 if self.shared.has_missed_restore(&self.node, from).await {
                     return Err(Status::failed_precondition(method::missed_restore_refusal(
                         from,

@@ -12,7 +12,6 @@ use super::{
     dial::is_refused,
     incarnations::Incarnations,
     peer_connection::{PeerConnection, TrafficClass},
-    restored::Restored,
 };
 use crate::{
     ClusterLevel, Config, ExpectedMember, Introducer, Observer, StartError,
@@ -35,7 +34,8 @@ pub(super) struct TransportShared {
     pub(super) level: ClusterLevel,
     pub(super) incarnations: Incarnations,
     pub(super) introducer: Introducer,
-    pub(super) restored: Option<Restored>,
+    /// Whether the data directory was created from a snapshot file.
+    pub(super) is_restored: bool,
     pub(super) handshakes: HandshakeCounts,
     pub(super) observer: Arc<dyn Observer>,
 }
@@ -60,10 +60,7 @@ impl Transport {
     pub fn new(runtime: Runtime, config: &Config) -> Result<Arc<Self>, StartError> {
         let paths = DataDirPaths::new(&config.data_dir);
         let incarnations = Incarnations::open(runtime.disk.clone(), paths.peers())?;
-        let restored = runtime
-            .disk
-            .exists(&paths.restored())
-            .then(Restored::default);
+        let is_restored = runtime.disk.exists(&paths.restored());
         Ok(Arc::new(Self {
             shared: Arc::new(TransportShared {
                 runtime,
@@ -74,7 +71,7 @@ impl Transport {
                 level: config.level.clone(),
                 incarnations,
                 introducer: config.introducer.clone(),
-                restored,
+                is_restored,
                 handshakes: HandshakeCounts::default(),
                 observer: config.observer.clone(),
             }),

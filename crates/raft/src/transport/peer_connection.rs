@@ -436,6 +436,7 @@ impl Inner {
 
         let answer = match answer {
             Err(NetError::Refused(text)) if self.shared.ignores_refusal(self.to, &text) => {
+                self.shared.introducer.note_old_member(self.to);
                 return Err(NetError::Refused(format!(
                     "{url} has data from before the restore"
                 )));

@@ -2,17 +2,15 @@
 //!
 //! As in etcd, a restore can give the members the ids that they had before. A member that still has
 //! the old data then refuses the restored ones, because it knows other data directories for them.
-//! The majority decides which side stops:
+//! Only the stale side stops:
 //!
-//! - A restored member ignores such refusals while the remaining members can form a quorum.
+//! - A restored member ignores such refusals, also those of a majority, and reports them.
 //! - Once the restored cluster has committed an entry, it refuses the stale member in turn.
 //!
 //! A restore with another token gives the cluster another id. The stale member then asks the members
 //! that refuse it, and stops if they are a working majority.
 
-use std::{collections::BTreeSet, time::Duration};
-
-use parking_lot::Mutex;
+use std::time::Duration;
 
 use super::{network::TransportShared, rejoin};
 use crate::{Node, founding::Standing, restore, runtime::timeout, wire::method};
@@ -25,35 +23,19 @@ pub const REPLACED_CLUSTER: &str = "the other members were restored as a new clu
     has the data from before: unless it heals, restore the same backup here, or move its data \
     directory away before you rebuild it";
 
-/// The state of a member whose data directory comes from a snapshot file.
-#[derive(Default)]
-pub(super) struct Restored {
-    /// The members that have refused this one.
-    refusers: Mutex<BTreeSet<u64>>,
-}
-
 impl TransportShared {
     /// Whether this member continues although a peer says that it must stop.
     pub(super) fn ignores_refusal(&self, peer: u64, refusal: &str) -> bool {
-        let Some(restored) = &self.restored else {
-            return false;
-        };
-        if !method::is_data_loss_refusal(refusal) && !method::is_removed_refusal(refusal) {
-            return false;
-        }
-
-        let members = self.addresses.ids();
-        let mut refusers = restored.refusers.lock();
-        refusers.insert(peer);
+        let demands_stop =
+            method::is_data_loss_refusal(refusal) || method::is_removed_refusal(refusal);
         // A member that has once accepted this one belongs to the restored cluster.
-        refusers.retain(|id| members.contains(id) && !self.incarnations.is_known(*id));
-        refusers.contains(&peer) && members.len() - refusers.len() > members.len() / 2
+        self.is_restored && demands_stop && !self.incarnations.is_known(peer)
     }
 
     /// Whether this member has ever been part of a quorum with its present data.
     fn has_committed(&self, node: &Node) -> bool {
         let applied = node.reader().applied();
-        applied.is_some_and(|applied| self.restored.is_none() || applied.term > restore::TERM)
+        applied.is_some_and(|applied| !self.is_restored || applied.term > restore::TERM)
     }
 
     /// Stops this member if `peers`, which have another cluster id, have replaced its cluster.

@@ -1,6 +1,6 @@
 //! Gauges that show whether a member makes progress.
 
-use catena_raft::Health;
+use catena_raft::Node;
 use catena_telemetry::metrics::{
     Registry,
     prometheus::{Error, IntGauge},
@@ -14,6 +14,7 @@ pub(super) struct HealthMetrics {
     leader_unreachable: IntGauge,
     rollback_age: IntGauge,
     rollback_pending: IntGauge,
+    restore_conflict: IntGauge,
 }
 
 impl HealthMetrics {
@@ -47,10 +48,18 @@ impl HealthMetrics {
                 "catena_server_rollback_pending",
                 "1 while the member lacks entries that it has lost in a rollback of its disk.",
             )?,
+            restore_conflict: registry.gauge(
+                "catena_server_restore_conflict",
+                "1 while the member was restored, and members from before the restore are running.",
+            )?,
         })
     }
 
-    pub(super) fn set(&self, health: Health) {
+    pub(super) fn set(&self, node: &Node) {
+        self.restore_conflict
+            .set(node.has_restore_conflict().into());
+
+        let health = node.health();
         self.sync_age.set(health.sync_age.as_secs() as i64);
         self.disk_slow.set(health.is_disk_faulty.into());
         self.stalled.set(health.stalled.as_secs() as i64);

@@ -18,13 +18,14 @@ use crate::server::Server;
 const GAUGES: u32 = CUSTOM_METHOD_MIN + 20;
 
 /// The gauges that the health checks read, besides those of the disk and of the certificates.
-const NAMES: [&str; 16] = [
+const NAMES: [&str; 17] = [
     "catena_server_audit_log_failing",
     "catena_server_defrag_failing",
     "catena_server_disk_slow",
     "catena_server_hashes_differ",
     "catena_server_lag_entries",
     "catena_server_leader_unreachable",
+    "catena_server_restore_conflict",
     "catena_server_rollback_age_seconds",
     "catena_server_rollback_pending",
     "catena_server_stalled_seconds",

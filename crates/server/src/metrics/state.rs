@@ -159,7 +159,7 @@ impl Server {
         if let Some(version) = self.reader.cluster_version() {
             state.set_cluster_version(minor(&version));
         }
-        state.health.set(self.node.health());
+        state.health.set(&self.node);
         self.refresh_alarms(state);
         self.refresh_peers(state);
     }
