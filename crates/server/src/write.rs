@@ -20,7 +20,7 @@ use crate::{
     audit::AuditedWrite,
     auth::{Caller, Credentials},
     error::to_status,
-    server::Server,
+    server::{Server, StartStage},
 };
 
 /// etcd measures a request together with an internal header (request id, tags and lengths). This is
@@ -60,7 +60,7 @@ impl Server {
 
         // The store contains the write already, so its cost is not added again.
         if cost > 0 && !self.has_space_for(0) {
-            return Err(Box::pin(self.raise_no_space()).await);
+            Box::pin(self.confirm_no_space(0)).await?;
         }
 
         let header = self.header_with_term(outcome.revision, outcome.position.term);
@@ -70,7 +70,7 @@ impl Server {
     /// Checks the quota, the request and its size.
     async fn admit_write(&self, request: &Request, cost: u64) -> Result<(), Status> {
         if cost > 0 && !self.has_space_for(cost) {
-            return Err(Box::pin(self.raise_no_space()).await);
+            Box::pin(self.confirm_no_space(cost)).await?;
         }
         self.check(request).map_err(to_status)?;
         if encoded_len(request) + INTERNAL_HEADER_BYTES > self.config.max_request_bytes {
@@ -121,6 +121,8 @@ impl Server {
             let pending = self.metrics.pending_proposal();
             let command = Command { identity, request };
             let proposed = if self.may_use_reserve(&command.request) {
+                // This raises the alarms again that the member knows, so they must be current.
+                Box::pin(self.ensure_linearizable()).await?;
                 Box::pin(self.propose_despite_alarms(command)).await
             } else {
                 self.node.propose(command).await
@@ -173,25 +175,34 @@ impl Server {
     /// Raises this member's NOSPACE alarm when writes through other members have filled its
     /// database, which may be larger than theirs. Runs until the member stops.
     pub(crate) async fn monitor_quota(&self) {
+        // The writes that a returning member applies first may have been cleaned up since.
+        self.reached(StartStage::Ready).await;
         let mut checked = self.reader.quota_write_count();
         loop {
             self.runtime.clock.sleep(QUOTA_CHECK_INTERVAL).await;
             let writes = self.reader.quota_write_count();
             if writes != checked && !self.has_space_for(0) {
-                let _status_for_client = self.raise_no_space().await;
+                let _status_for_client = self.confirm_no_space(0).await;
             }
             checked = writes;
         }
     }
 
-    /// Raises this member's NOSPACE alarm unless it is already active, and returns the error for
-    /// the client.
-    async fn raise_no_space(&self) -> Status {
+    /// Called when there seems to be no room for `bytes`. If that is true, this raises the member's
+    /// NOSPACE alarm unless it is already active, and returns the error for the client.
+    async fn confirm_no_space(&self, bytes: u64) -> Result<(), Status> {
         let alarm = pb::AlarmMember {
             member_id: self.node.member_id(),
             alarm: pb::AlarmType::Nospace.into(),
         };
         if !self.reader.alarms().contains(&alarm) {
+            // An alarm stops the writes of the whole cluster. A member that is behind may be about
+            // to receive a snapshot with much less data.
+            self.ensure_linearizable().await?;
+            if self.has_space_for(bytes) {
+                return Ok(());
+            }
+
             tracing::warn!(
                 quota_size_bytes = self.config.quota(),
                 "message exceeded backend quota; raising alarm"
@@ -208,7 +219,7 @@ impl Server {
                 tracing::warn!(error = error.message(), "failed to raise alarm");
             }
         }
-        errors::NO_SPACE.into()
+        Err(errors::NO_SPACE.into())
     }
 }
 
