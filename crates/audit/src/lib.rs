@@ -1,4 +1,4 @@
-//! Internal: the audit log.
+//! Internal: the audit log, and the list of the store's [`clients`].
 //!
 //! The member that receives a request writes its [`Record`] to a local [`Log`], because only this
 //! member knows the client. Records are not replicated: a [`search`] asks all members, and names
@@ -12,6 +12,7 @@
 //! ```
 
 mod client;
+pub mod clients;
 mod key;
 mod line;
 mod log;

@@ -34,9 +34,9 @@ pub struct Limits {
     pub calls_max: usize,
 }
 
-/// Describes the client of a request for the audit log, and gives it no rights. `Arc<ClientInfo>`
+/// Describes the client of a request for accounting, and gives it no rights. `Arc<ClientInfo>`
 /// is the only extension of a request that the gateway passes on to the [`Backend`].
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ClientInfo {
     /// The address of the client, or `unix`.
     pub address: String,

@@ -24,6 +24,8 @@
 //! | `member` | start and stop, bootstrap, publishing of the member's name, leadership transfer, in-process access |
 //! | `server` | the state that all handlers share |
 //! | `write` | the path of a write: quota, validation, Raft proposal |
+//! | `read` | the path of a read: turns, and the memory of large responses |
+//! | `clients` | what each client uses |
 //! | `auth` | credentials, tokens and passwords of clients |
 //! | `audit` | the records of the audit log, and their search |
 //! | `lease` | lease expiry, which only the leader decides |
@@ -38,6 +40,7 @@
 
 mod audit;
 mod auth;
+mod clients;
 mod compactor;
 mod config;
 mod connection;
@@ -52,6 +55,7 @@ mod member;
 mod member_options;
 mod metrics;
 mod migration;
+mod read;
 mod reclaim;
 mod recovery_config;
 mod reserve;

@@ -11,7 +11,7 @@ use catena_raft::{Leadership, Node};
 use catena_runtime::{Runtime, Task, watch};
 use catena_store::Reader;
 use futures_util::FutureExt;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -19,12 +19,14 @@ use crate::{
     MemberOptions,
     audit::Audit,
     auth::{PasswordHasher, TokenCache},
+    clients::Clients,
     config::ServerConfig,
     connection,
     error::{engine_error_status, to_status},
     lease::Lessor,
     metrics::ServerMetrics,
     migration::OldTokens,
+    read::{ReadTurns, ResponseMemory},
     v3rpc::grpc::memory_budget::MemoryBudget,
 };
 
@@ -44,13 +46,8 @@ const LEADERLESS_CHECKS_MAX: u32 = 3;
 /// request.
 const REQUEST_MEMORY_BYTES_MAX: usize = 128 << 20;
 
-/// Limit of the memory for large responses that clients have not read yet.
-const RESPONSE_MEMORY_BYTES_MAX: usize = 128 << 20;
-
-/// Number of range reads that run at a time. The size of a response is unknown before the read, so
-/// up to this many responses of any size exist in addition to [`RESPONSE_MEMORY_BYTES_MAX`]. Reads
-/// are bound by the CPU, so a higher limit would not make them faster.
-const CONCURRENT_RANGES_MAX: usize = 4;
+/// Limit of the memory for the large WebSocket messages of the JSON gateway.
+const WEBSOCKET_MEMORY_BYTES_MAX: usize = 128 << 20;
 
 /// Number of client writes in progress. High enough that, even on a slow disk, the next batch fills
 /// while others are written and replicated; low enough that accepted writes are answered before
@@ -86,9 +83,11 @@ pub(crate) struct Server {
     /// Memory of incomplete requests.
     pub(crate) request_memory: MemoryBudget,
     /// Memory of large responses that clients have not read yet.
-    pub(crate) response_memory: MemoryBudget,
-    /// Limits concurrent range reads.
-    range_permits: Arc<Semaphore>,
+    pub(crate) response_memory: ResponseMemory,
+    /// Memory of large WebSocket messages, which are converted to JSON as a whole.
+    pub(crate) websocket_memory: MemoryBudget,
+    pub(crate) reads: ReadTurns,
+    pub(crate) clients: Clients,
     /// Limits concurrent client writes.
     pub(crate) write_permits: Semaphore,
     /// See [`crate::reclaim::turn`].
@@ -120,8 +119,10 @@ impl Server {
             old_tokens: OldTokens::new(&reader),
             passwords: PasswordHasher::default(),
             request_memory: MemoryBudget::new(REQUEST_MEMORY_BYTES_MAX),
-            response_memory: MemoryBudget::new(RESPONSE_MEMORY_BYTES_MAX),
-            range_permits: Arc::new(Semaphore::new(CONCURRENT_RANGES_MAX)),
+            response_memory: ResponseMemory::new(),
+            websocket_memory: MemoryBudget::new(WEBSOCKET_MEMORY_BYTES_MAX),
+            reads: ReadTurns::new(runtime.clone()),
+            clients: Clients::new(),
             write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
             wants_to_defragment: AtomicBool::new(false),
             stopping: CancellationToken::new(),
@@ -188,15 +189,7 @@ impl Server {
             })
     }
 
-    /// Waits until another range may be read. The read itself must hold the permit, since it
-    /// continues on its thread when its caller is dropped.
-    pub(crate) async fn range_permit(&self) -> Result<OwnedSemaphorePermit, Status> {
-        let permit = self.range_permits.clone().acquire_owned().await;
-        permit.map_err(|_| errors::STOPPED.into())
-    }
-
-    /// Runs `work` on a thread for blocking tasks, for reads of many keys. It starts at once, not
-    /// when the future is first polled.
+    /// [`run_blocking`] on the runtime of this member.
     pub(crate) fn run_blocking<T, F>(
         &self,
         name: &'static str,
@@ -206,16 +199,7 @@ impl Server {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        let (done, result) = oneshot::channel();
-        let run = move || {
-            // The caller may have been dropped.
-            let _caller_gone = done.send(work());
-        };
-        let ran = self.runtime.tasks.blocking(name, Box::new(run));
-        async move {
-            ran.await;
-            result.await.map_err(|_| errors::STOPPED.into())
-        }
+        run_blocking(&self.runtime, name, work)
     }
 
     /// The gRPC status of a failed read.
@@ -321,5 +305,27 @@ impl Server {
             result = future => Some(result),
             () = self.runtime.clock.sleep(limit) => None,
         }
+    }
+}
+
+/// Runs `work` on a thread for blocking tasks. It starts at once, not when the future is first polled.
+pub(crate) fn run_blocking<T, F>(
+    runtime: &Runtime,
+    name: &'static str,
+    work: F,
+) -> impl Future<Output = Result<T, Status>> + Send + use<T, F>
+where
+    T: Send + 'static,
+    F: FnOnce() -> T + Send + 'static,
+{
+    let (done, result) = oneshot::channel();
+    let run = move || {
+        // The caller may have been dropped.
+        let _caller_gone = done.send(work());
+    };
+    let ran = runtime.tasks.blocking(name, Box::new(run));
+    async move {
+        ran.await;
+        result.await.map_err(|_| errors::STOPPED.into())
     }
 }

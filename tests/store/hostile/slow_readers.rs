@@ -19,7 +19,7 @@ const CLIENTS: usize = 100;
 const STORED_MIB: u64 = 16;
 
 /// The member's limit for range responses that clients have not yet read. Beyond it, large ranges
-/// are refused.
+/// wait.
 const UNREAD_RESPONSES_MIB: u64 = 128;
 
 /// Ranges of unknown size that a member reads concurrently.
@@ -53,8 +53,8 @@ async fn request_unread(address: &str, path: &str, window: u32) -> Result<RawCon
 }
 
 /// etcd issue #12342: a hundred clients request all data at once and read none of it. The member
-/// buffers some responses and refuses the other requests. After a timeout it drops the unread
-/// responses, and well-behaved clients can read all data again.
+/// buffers some responses, and lets the other requests wait. It drops the unread responses, so a
+/// well-behaved client gets its turn (F4).
 async fn unread_range_responses_are_bounded(testbed: &Testbed) -> Result<()> {
     // The buffered responses, briefly also in their form before encoding; the ranges being read;
     // caches.
@@ -68,37 +68,26 @@ async fn unread_range_responses_are_bounded(testbed: &Testbed) -> Result<()> {
         readers.push(request_unread(&testbed.address(), "/etcdserverpb.KV/Range", window).await?);
     }
 
-    let refused = "grpc_server_handled_total{grpc_code=\"ResourceExhausted\",grpc_method=\"Range\"";
     wait_until(
-        "refusals are counted",
+        "a response is dropped",
         Duration::from_secs(60),
         async || {
             let metrics = framework::http_get(&testbed.address(), "/metrics")
                 .await
                 .ok()?;
-            let line = metrics
-                .body
-                .lines()
-                .find(|line| line.starts_with(refused))?;
-            (!line.ends_with(" 0")).then_some(())
+            let mut lines = metrics.body.lines();
+            let dropped = lines.find(|line| line.contains("\"response_bytes\""))?;
+            (!dropped.ends_with(" 0")).then_some(())
         },
     )
     .await?;
 
     let client = testbed.client()?;
-    wait_until(
-        "well-behaved clients are served",
-        Duration::from_secs(100),
-        async || {
-            let answer = client.range(range("large/", "large0")).await;
-            match answer {
-                Ok(answer) => Some(ensure_all(answer.kvs.len())),
-                Err(status) => (status.message() != "etcdserver: too many requests")
-                    .then(|| Err(status.into())),
-            }
-        },
-    )
-    .await?
+    ensure!(client.get("large/000").await?.count == 1);
+
+    // The remaining readers fill the memory twice. Each further eight would take five seconds more.
+    readers.drain(..CLIENTS - 16);
+    ensure_all(client.range(range("large/", "large0")).await?.kvs.len())
 }
 
 fn ensure_all(count: usize) -> Result<()> {

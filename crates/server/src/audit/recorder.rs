@@ -44,7 +44,7 @@ impl<'a> Recorder<'a> {
         let identified = identified.and_then(Result::ok);
         let identity = self.identity.as_ref().or(identified.as_ref());
 
-        let client = self.caller.client.as_deref();
+        let client = self.caller.info.as_deref();
         // A certificate is verified also while authentication is disabled.
         let certificate = client.and_then(|client| client.certificate.as_deref());
         let (user, credentials) = match (identity, certificate) {

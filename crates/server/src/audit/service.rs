@@ -31,7 +31,7 @@ const OFF: &str = "its audit log is off; --audit-log-dir or `catena cluster upda
 impl Server {
     /// Handles a call of the method with this path.
     pub(crate) async fn call_audit(
-        &self,
+        self: &Arc<Self>,
         caller: &Caller,
         path: &str,
         json: &[u8],
@@ -39,6 +39,7 @@ impl Server {
         match path {
             SEARCH_METHOD => Ok(encode(&self.search_cluster(caller, decode(json)?).await?)),
             REPORT_METHOD => self.accept_report(caller, json).map(|()| encode(&())),
+            catena_audit::clients::METHOD => self.list_clients(caller).await,
             _ => Err(Status::unimplemented(format!("unknown method {path}"))),
         }
     }

@@ -28,7 +28,7 @@ pub(crate) struct AuditedWrite<'a> {
     recorder: Recorder<'a>,
     request: Request,
     /// The keys of a lease that is being revoked.
-    leased_keys: Vec<bytes::Bytes>,
+    leased_keys: catena_store::LeaseKeys,
     is_expiry: bool,
     is_recorded: bool,
 }
@@ -50,14 +50,14 @@ impl<'a> AuditedWrite<'a> {
         request: &Request,
     ) -> Option<Box<Self>> {
         let recorder = Recorder::new(server, caller)?;
-        let lease = match request {
-            Request::LeaseRevoke(revoke) => server.reader.lease(revoke.id),
-            _ => None,
+        let leased_keys = match request {
+            Request::LeaseRevoke(revoke) => server.reader.lease_keys(revoke.id),
+            _ => Default::default(),
         };
         Some(Box::new(Self {
             recorder,
             request: request.clone(),
-            leased_keys: lease.map(|lease| lease.keys).unwrap_or_default(),
+            leased_keys,
             is_expiry: false,
             is_recorded: false,
         }))

@@ -8,7 +8,7 @@ use catena_json_gateway::ClientInfo;
 use catena_store::Identity;
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, header::AUTHORIZATION};
 
-use crate::connection::ClientCertificate;
+use crate::{clients::Client, connection::ClientCertificate};
 
 static TOKEN: HeaderName = HeaderName::from_static("token");
 
@@ -17,12 +17,14 @@ static GATEWAY_ACCEPT: HeaderName = HeaderName::from_static("grpcgateway-accept"
 
 static ACTOR: HeaderName = HeaderName::from_static(actor::METADATA);
 
-/// The sender of a call. Only its credentials give it rights; the rest is for the audit log.
+/// The sender of a call. Only its credentials give it rights; the rest is for accounting.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) credentials: Credentials,
-    /// `None` within the member's process, and if the audit log is off.
-    pub(crate) client: Option<Arc<ClientInfo>>,
+    /// `None` within the member's process.
+    pub(crate) client: Option<Arc<Client>>,
+    /// For the audit log. It may be `None` if that is off.
+    pub(crate) info: Option<Arc<ClientInfo>>,
     /// The client of the calling service, as that service says.
     pub(crate) actor: Option<Arc<Actor>>,
 }
@@ -47,27 +49,32 @@ impl Caller {
         Self {
             credentials,
             client: None,
+            info: None,
             actor: None,
         }
     }
 
     /// The sender of a request.
     pub(crate) fn new(headers: &HeaderMap, extensions: &Extensions) -> Self {
-        let client = extensions.get::<Arc<ClientInfo>>().cloned();
-        let actor = client.as_ref().and_then(|_| {
+        let info = extensions.get::<Arc<ClientInfo>>().cloned();
+        let actor = info.as_ref().and_then(|_| {
             let value = BASE64_STANDARD_NO_PAD.decode(headers.get(&ACTOR)?).ok()?;
             Actor::decode(&value)
         });
         Self {
             credentials: Credentials::new(headers, extensions),
-            client,
+            client: None,
+            info,
             actor,
         }
     }
 
     /// The sender of a request to a service that tonic serves.
     pub(crate) fn of<T>(request: &tonic::Request<T>) -> Self {
-        Self::new(request.metadata().as_ref(), request.extensions())
+        Self {
+            client: request.extensions().get().cloned(),
+            ..Self::new(request.metadata().as_ref(), request.extensions())
+        }
     }
 
     /// The sender and the message of such a request.

@@ -37,6 +37,7 @@ use super::{
     wake_batch,
 };
 use crate::{
+    clients::ClientConnection,
     config::ServerConfig,
     server::{Server, StartStage},
     v3rpc::Services,
@@ -81,13 +82,13 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 struct ConnectionInfo {
     is_tls: bool,
     certificate: Option<ClientCertificate>,
-    /// `None` if the audit log is off.
-    client: Option<Arc<ClientInfo>>,
+    client: ClientConnection,
+    is_audited: bool,
 }
 
 impl ConnectionInfo {
     fn of(opened: &Opened, address: &str, server: &Server) -> Self {
-        let client = server.audit.as_ref().map(|_| ClientInfo {
+        let client = Arc::new(ClientInfo {
             address: address.to_owned(),
             certificate: opened
                 .client
@@ -101,7 +102,8 @@ impl ConnectionInfo {
         Self {
             is_tls: opened.is_tls,
             certificate,
-            client: client.map(Arc::new),
+            client: ClientConnection::new(client),
+            is_audited: server.audit.is_some(),
         }
     }
 
@@ -114,8 +116,8 @@ impl ConnectionInfo {
         if let Some(certificate) = &self.certificate {
             request.extensions_mut().insert(certificate.clone());
         }
-        if let Some(client) = &self.client {
-            request.extensions_mut().insert(client.clone());
+        if self.is_audited || !is_grpc {
+            request.extensions_mut().insert(self.client.info.clone());
         }
     }
 
@@ -141,8 +143,9 @@ impl PortHandlers {
         reason = "the future of an async fn stores its arguments twice, and this one is moved"
     )]
     fn call(
-        self: Arc<Self>,
+        &self,
         request: Request<Incoming>,
+        connection: &ClientConnection,
         is_grpc: bool,
         mut stream: SendResponse<Bytes>,
     ) -> impl Future<Output = ()> + Send {
@@ -150,7 +153,7 @@ impl PortHandlers {
             match self.grpc.as_ref().filter(|_| is_grpc) {
                 Some(services) => {
                     let response = {
-                        let response = pin!(services.call(request));
+                        let response = pin!(services.call(request, connection));
                         http2::response_or_reset(response, &mut stream).await
                     };
                     if let Some(response) = response {
@@ -280,7 +283,7 @@ async fn serve_connection(
             let call = |mut request, stream| {
                 let is_grpc = info.is_grpc(&request);
                 info.extend(&mut request, is_grpc);
-                handlers.clone().call(request, is_grpc, stream)
+                handlers.call(request, &info.client, is_grpc, stream)
             };
 
             let (settings, stopping) = (http2_settings(&server.config), server.stopping.clone());

@@ -10,6 +10,7 @@ use http::Response;
 use tonic::{Status, body::Body};
 
 use crate::{
+    clients::ClientConnection,
     connection::Incoming,
     metrics::RejectReason,
     server::{Server, StartStage},
@@ -63,7 +64,12 @@ impl Backend for LocalServices {
                 () = server.admits_clients(StartStage::Serving) => {}
                 () = server.stopping.cancelled() => return Status::from(errors::STOPPED).into_http(),
             }
-            let response = services.call(request.map(Incoming::Local)).await;
+
+            let info = request.extensions().get().cloned().unwrap_or_default();
+            let connection = ClientConnection::new(info);
+            let response = services
+                .call(request.map(Incoming::Local), &connection)
+                .await;
             response.map(Body::new)
         })
     }
@@ -73,7 +79,7 @@ impl Backend for LocalServices {
     }
 
     fn reserve_for_response(&self) -> Reservation {
-        self.reserve(&self.server.response_memory, RejectReason::ResponseBytes)
+        self.reserve(&self.server.websocket_memory, RejectReason::ResponseBytes)
     }
 }
 

@@ -197,7 +197,7 @@ impl Server {
 
     /// Adds a lease to the lessor if only the store has it.
     fn add_to_lessor(&self, id: i64) {
-        let find_ttl_secs = || self.reader.lease(id).map(|lease| lease.ttl_secs);
+        let find_ttl_secs = || self.reader.lease_ttl_secs(id);
         let now = self.runtime.clock.now();
         self.lessor.add_if_missing(now, id, find_ttl_secs);
     }

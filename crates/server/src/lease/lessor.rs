@@ -320,8 +320,9 @@ impl Lessor {
 
     /// All leases, ordered by deadline; `None` if this member does not manage leases.
     pub(crate) fn by_deadline(&self) -> Option<Vec<i64>> {
-        let guard = self.primary.lock();
-        Some(guard.as_ref()?.by_deadline())
+        // Renewals need the lock, so it is released before the sort.
+        let deadlines = self.primary.lock().as_ref()?.deadlines();
+        Some(sorted_ids(deadlines))
     }
 
     /// Up to `max` leases whose deadline has passed.
@@ -356,8 +357,7 @@ impl Lessor {
         let Some(primary) = guard.as_mut() else {
             return Vec::new();
         };
-        let checkpoints = primary
-            .by_deadline()
+        let checkpoints = sorted_ids(primary.deadlines())
             .into_iter()
             .filter_map(|id| primary.checkpoint(id, now, until));
         checkpoints.collect()
@@ -430,28 +430,21 @@ impl Primary {
         Some(timer)
     }
 
-    /// All leases, ordered by deadline and then by id.
-    fn by_deadline(&self) -> Vec<i64> {
-        let mut deadlines: Vec<_> = self
-            .timers
-            .iter()
-            .map(|(id, timer)| (timer.deadline, *id))
-            .collect();
-        deadlines.sort_unstable();
-        deadlines.into_iter().map(|(_, id)| id).collect()
+    fn deadlines(&self) -> Vec<(Duration, i64)> {
+        let timers = self.timers.iter();
+        timers.map(|(id, timer)| (timer.deadline, *id)).collect()
     }
 
     /// Up to `max` leases whose deadline has passed, ordered by deadline.
     fn expired(&mut self, now: Duration, max: usize) -> Vec<i64> {
         self.expired_until = self.expired_until.max(now);
-        let mut expired = self.due(
+        let expired = self.due(
             now,
             max,
             |primary| &primary.expiry_checks,
             |timer| timer.deadline,
         );
-        expired.sort_unstable();
-        expired.into_iter().map(|(_, id)| id).collect()
+        sorted_ids(expired)
     }
 
     /// Up to `max` leases whose checkpoint is due.
@@ -509,6 +502,12 @@ impl Primary {
             remaining_ttl_secs: whole + i64::from(remaining.subsec_nanos() > 0),
         })
     }
+}
+
+/// The ids of leases, ordered by deadline and then by id.
+fn sorted_ids(mut deadlines: Vec<(Duration, i64)>) -> Vec<i64> {
+    deadlines.sort_unstable();
+    deadlines.into_iter().map(|(_, id)| id).collect()
 }
 
 pub(super) fn secs(secs: i64) -> Duration {

@@ -12,7 +12,7 @@ use catena_runtime::{Runtime, Task};
 
 use super::{StartError, embedded_kv::EmbeddedKv, publish};
 use crate::{
-    MemberOptions, compactor,
+    MemberOptions, clients, compactor,
     config::ServerConfig,
     lease::{expiry, leader_calls},
     metrics::ServerMetrics,
@@ -43,6 +43,7 @@ impl MemberCore {
     /// Starts the background tasks.
     pub(crate) fn start(server: Arc<Server>, client_urls: Vec<String>) -> Self {
         leader_calls::register_handlers(&server, &server.node);
+        clients::register_handler(&server);
         expiry::checkpoint_before_transfer(&server);
 
         let kv: Arc<dyn Kv> = Arc::new(EmbeddedKv::new(server.clone()));
@@ -56,6 +57,7 @@ impl MemberCore {
             ),
             server.spawn("leader", async move { tracked.track_leader().await }),
             server.spawn("quota", async move { monitored.monitor_quota().await }),
+            server.spawn("clients", clients::run(server.clone())),
         ];
 
         if let Some(mode) = server.config.auto_compaction {

@@ -19,12 +19,14 @@ use catena_store::Operation;
 use catena_telemetry::panic::abort_on_panic;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
+use prost::Message;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use crate::{
     auth::Caller,
+    clients::Client,
     server::Server,
     v3rpc::{kv::KvService, lease::LeaseService, watch::ServerWatchStream},
 };
@@ -72,6 +74,31 @@ impl EmbeddedKv {
         caller.actor = caller.actor.or_else(Actor::current);
         caller
     }
+
+    /// The client whose traffic these calls are. A lock or an election of a remote client is
+    /// counted at its connection instead.
+    fn counted_client(&self) -> Option<&Arc<Client>> {
+        let is_in_process = self.caller.client.is_none();
+        is_in_process.then_some(&self.server.clients.in_process)
+    }
+
+    fn count_request(&self, request: &impl Message) {
+        if let Some(client) = self.counted_client() {
+            client.count_requests(1, request.encoded_len());
+        }
+    }
+
+    /// Runs a handler, and counts its response.
+    async fn respond<T: Message>(
+        &self,
+        handler: impl Future<Output = std::result::Result<T, Status>>,
+    ) -> Result<T> {
+        let response = run_handler(handler).await?;
+        if let Some(client) = self.counted_client() {
+            client.count_response(response.encoded_len());
+        }
+        Ok(response)
+    }
 }
 
 /// Runs a handler for a caller in this process. A panic in it ends the process instead of being
@@ -85,38 +112,49 @@ async fn run_handler<T>(
 #[async_trait]
 impl Kv for EmbeddedKv {
     async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse> {
-        run_handler(self.kv.range(&self.caller, request)).await
+        self.count_request(&request);
+        self.respond(self.kv.range(&self.caller, request)).await
     }
 
     async fn put(&self, request: pb::PutRequest) -> Result<pb::PutResponse> {
-        run_handler(self.kv.put(&self.writer(), request)).await
+        self.count_request(&request);
+        self.respond(self.kv.put(&self.writer(), request)).await
     }
 
     async fn delete_range(
         &self,
         request: pb::DeleteRangeRequest,
     ) -> Result<pb::DeleteRangeResponse> {
-        run_handler(self.kv.delete_range(&self.writer(), request)).await
+        self.count_request(&request);
+        self.respond(self.kv.delete_range(&self.writer(), request))
+            .await
     }
 
     async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse> {
-        run_handler(self.kv.txn(&self.writer(), request)).await
+        self.count_request(&request);
+        self.respond(self.kv.txn(&self.writer(), request)).await
     }
 
     async fn compact(&self, request: pb::CompactionRequest) -> Result<pb::CompactionResponse> {
-        run_handler(self.kv.compact(&self.writer(), request)).await
+        self.count_request(&request);
+        self.respond(self.kv.compact(&self.writer(), request)).await
     }
 
     async fn lease_grant(&self, request: pb::LeaseGrantRequest) -> Result<pb::LeaseGrantResponse> {
-        run_handler(self.lease.lease_grant(&self.caller, request)).await
+        self.count_request(&request);
+        self.respond(self.lease.lease_grant(&self.caller, request))
+            .await
     }
 
     async fn lease_revoke(&self, lease: i64) -> Result<pb::LeaseRevokeResponse> {
         let request = pb::LeaseRevokeRequest { id: lease };
-        run_handler(self.lease.lease_revoke(&self.writer(), request)).await
+        self.count_request(&request);
+        self.respond(self.lease.lease_revoke(&self.writer(), request))
+            .await
     }
 
     async fn lease_renew(&self, lease: i64) -> Result<pb::LeaseKeepAliveResponse> {
+        self.count_request(&pb::LeaseKeepAliveRequest { id: lease });
         run_handler(
             self.server
                 .authorize(&self.caller, Operation::RenewLease(lease)),
@@ -124,6 +162,7 @@ impl Kv for EmbeddedKv {
         .await?;
         let header = self.server.header(self.server.reader.revision());
         let ttls = abort_on_panic(self.server.renew_leases(&[lease])).await?;
+        self.server.note_lease_holder(&self.caller, &[lease]);
         Ok(pb::LeaseKeepAliveResponse {
             header: Some(header),
             id: lease,
@@ -135,18 +174,20 @@ impl Kv for EmbeddedKv {
         &self,
         request: pb::LeaseTimeToLiveRequest,
     ) -> Result<pb::LeaseTimeToLiveResponse> {
-        run_handler(self.lease.lease_time_to_live(&self.caller, request)).await
+        self.count_request(&request);
+        self.respond(self.lease.lease_time_to_live(&self.caller, request))
+            .await
     }
 
     async fn leases(&self) -> Result<pb::LeaseLeasesResponse> {
-        run_handler(
-            self.lease
-                .lease_leases(&self.caller, pb::LeaseLeasesRequest {}),
-        )
-        .await
+        let request = pb::LeaseLeasesRequest {};
+        self.count_request(&request);
+        self.respond(self.lease.lease_leases(&self.caller, request))
+            .await
     }
 
     async fn watch(&self, request: pb::WatchCreateRequest) -> Result<Watcher> {
+        self.count_request(&request);
         let (progress_requests, received) = mpsc::channel(REQUEST_QUEUE_LEN);
         let create = pb::WatchCreateRequest {
             fragment: false,
@@ -177,6 +218,7 @@ impl Kv for EmbeddedKv {
                 stream,
                 progress_requests,
                 sender,
+                client: self.counted_client().cloned(),
             },
         );
         Ok(watcher)
@@ -212,6 +254,7 @@ struct WatchForwarder {
     /// Carries no messages, because even an empty channel has room for 32 of them.
     progress_requests: mpsc::Sender<()>,
     sender: WatchSender,
+    client: Option<Arc<Client>>,
 }
 
 impl WatchForwarder {
@@ -231,6 +274,9 @@ impl WatchForwarder {
             let response = response.and_then(|response| {
                 if response.canceled {
                     return Err(cancel_error(&response));
+                }
+                if let Some(client) = &self.client {
+                    client.count_response(response.encoded_len());
                 }
                 Ok(WatchResponse {
                     header: response.header.unwrap_or_default(),

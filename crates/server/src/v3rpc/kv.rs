@@ -2,53 +2,66 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use catena_api::{errors, etcd::etcdserverpb as pb};
 use catena_store::{
-    Identity, Operation, RangeStream, Request as StoreRequest, Response as StoreResponse, check,
+    Identity, Operation, RangeStream, ReadMeter, Request as StoreRequest,
+    Response as StoreResponse, check,
 };
 use futures_util::stream;
 use tonic::{Code, Status};
 
-use super::grpc::{interceptor::MeteredRequest, request, response::ResponseBody};
-use crate::{auth::Caller, error::to_status, server::Server, write::unexpected_response};
+use super::grpc::{
+    interceptor::{MeteredRequest, WritePermit},
+    request,
+    response::ResponseBody,
+    slow_request::CallKeys,
+};
+use crate::{auth::Caller, error::to_status, read, server::Server, write::unexpected_response};
 
 /// Handlers of the service.
 #[derive(Clone)]
 pub(crate) struct KvService(pub(crate) Arc<Server>);
 
 impl KvService {
-    /// Handles a call of this service.
+    /// Handles a call of this service, and notes its `keys`.
     pub(super) async fn call(
         &self,
         caller: &Caller,
         method: &str,
         body: MeteredRequest,
+        write_permit: Option<WritePermit<'_>>,
+        keys: &mut CallKeys,
     ) -> Result<ResponseBody, Status> {
         match method {
-            "Range" => ResponseBody::read_response(
-                &self.0,
-                self.range(caller, request::read_message(body).await?)
-                    .await?,
-            ),
+            "Range" => {
+                let request: pb::RangeRequest = request::read_message(body).await?;
+                *keys = CallKeys::new(&request.key, &request.range_end);
+                read::read_body(&self.0, caller, &request).await
+            }
             "RangeStream" => Box::pin(self.range_stream(caller, body)).await,
             "Put" => {
-                ResponseBody::message(self.put(caller, request::read_message(body).await?).await?)
+                let request: pb::PutRequest = request::read_message(body).await?;
+                *keys = CallKeys::new(&request.key, &Bytes::new());
+                ResponseBody::message(self.put(caller, request).await?)
             }
-            "DeleteRange" => ResponseBody::message(
-                self.delete_range(caller, request::read_message(body).await?)
-                    .await?,
-            ),
+            "DeleteRange" => {
+                let request: pb::DeleteRangeRequest = request::read_message(body).await?;
+                *keys = CallKeys::new(&request.key, &request.range_end);
+                ResponseBody::message(self.delete_range(caller, request).await?)
+            }
             "Txn" => {
                 let request = request::read_message(body)
                     .await
                     .map_err(map_recursion_limit)?;
-                let only_reads = check::is_read_only(&request);
-                let response = self.txn(caller, request).await?;
-                match only_reads {
-                    true => ResponseBody::read_response(&self.0, response),
-                    // The write has been applied, so its response is sent whatever its size.
-                    false => ResponseBody::message(response),
+                *keys = CallKeys::of_txn(&request);
+                if check::is_read_only(&request) {
+                    // Reads that wait for their turn must not keep writes waiting.
+                    drop(write_permit);
+                    return read::read_body(&self.0, caller, &request).await;
                 }
+                // The write has been applied, so its response is sent whatever its size.
+                ResponseBody::message(self.write_txn(caller, request).await?)
             }
             "Compact" => ResponseBody::message(
                 self.compact(caller, request::read_message(body).await?)
@@ -63,34 +76,7 @@ impl KvService {
         caller: &Caller,
         request: pb::RangeRequest,
     ) -> Result<pb::RangeResponse, Status> {
-        let Self(server) = self;
-        if !request.serializable && server.is_learner() {
-            return Err(errors::NOT_SUPPORTED_FOR_LEARNER.into());
-        }
-
-        check::range(&request).map_err(to_status)?;
-        if !request.serializable {
-            server.ensure_linearizable().await?;
-        }
-
-        let identity = server.authorize(caller, Operation::Range(&request)).await?;
-
-        // A range read visits all keys of the range to count them, whatever its limit, so it runs
-        // on a blocking thread.
-        let (read, request, _permit) = if request.range_end.is_empty() {
-            (server.reader.range(&request), request, None)
-        } else {
-            let permit = server.range_permit().await?;
-            let reader = server.reader.clone();
-            let read = move || (reader.range(&request), request, Some(permit));
-            server.run_blocking("range", read).await?
-        };
-
-        server.confirm_read(caller, &identity, Operation::Range(&request))?;
-        let (mut response, revision) = read.map_err(|error| server.read_error_status(error))?;
-        response.header = Some(server.header(revision));
-        server.metrics.mvcc.ranges.inc();
-        Ok(response)
+        read::read_message(&self.0, caller, request).await
     }
 
     async fn range_stream(
@@ -159,8 +145,17 @@ impl KvService {
         request: pb::TxnRequest,
     ) -> Result<pb::TxnResponse, Status> {
         if check::is_read_only(&request) {
-            return self.0.read_txn(caller, request).await;
+            read::read_message(&self.0, caller, request).await
+        } else {
+            self.write_txn(caller, request).await
         }
+    }
+
+    async fn write_txn(
+        &self,
+        caller: &Caller,
+        request: pb::TxnRequest,
+    ) -> Result<pb::TxnResponse, Status> {
         match self.0.write(caller, StoreRequest::Txn(request)).await? {
             (StoreResponse::Txn(mut response), header) => {
                 response.header = Some(header);
@@ -196,30 +191,6 @@ impl KvService {
     }
 }
 
-impl Server {
-    /// Executes a read-only transaction without the log.
-    async fn read_txn(
-        &self,
-        caller: &Caller,
-        request: pb::TxnRequest,
-    ) -> Result<pb::TxnResponse, Status> {
-        check::txn(&request, self.config.max_txn_ops).map_err(to_status)?;
-        if !check::is_serializable(&request) {
-            self.ensure_linearizable().await?;
-        }
-        let identity = self.authorize(caller, Operation::Txn(&request)).await?;
-        let permit = self.range_permit().await?;
-        let reader = self.reader.clone();
-        let read = move || (reader.txn(&request), request, permit);
-        let (read, request, _permit) = self.run_blocking("txn", read).await?;
-        self.confirm_read(caller, &identity, Operation::Txn(&request))?;
-        let (mut response, revision) = read.map_err(|error| self.read_error_status(error))?;
-        response.header = Some(self.header(revision));
-        self.metrics.mvcc.count_txn(&response);
-        Ok(response)
-    }
-}
-
 /// prost refuses to decode a transaction that is nested too deeply. Replaces its error with the one
 /// that [`check`] returns for too much nesting.
 fn map_recursion_limit(status: Status) -> Status {
@@ -251,12 +222,12 @@ async fn next_chunk(
         request,
     } = &*streamed;
 
-    let permit = server.range_permit().await?;
-    let read = move || {
-        let chunk = chunks.next();
-        (chunk, chunks, permit)
+    let attempt = move |meter: &ReadMeter| {
+        let chunk = chunks.next_within(meter);
+        (!meter.is_exceeded()).then(|| (chunk, chunks.clone()))
     };
-    let (chunk, chunks, _permit) = server.run_blocking("range-stream", read).await?;
+    let places = &server.client_of(caller).places;
+    let (chunk, chunks) = server.reads.run(places, Box::new(attempt)).await?;
     let Some(chunk) = chunk else {
         return Ok(None);
     };

@@ -4,7 +4,9 @@ use std::{collections::HashMap, pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use catena_api::{errors, etcd::etcdserverpb as pb};
-use catena_store::{LeaseView, Operation, Request as StoreRequest, Response as StoreResponse};
+use catena_store::{
+    LeaseView, Operation, ReadMeter, Request as StoreRequest, Response as StoreResponse,
+};
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
@@ -68,6 +70,7 @@ impl LeaseService {
             .await?
         {
             (StoreResponse::LeaseGrant(mut response), header) => {
+                self.0.note_lease_holder(caller, &[response.id]);
                 response.header = Some(header);
                 Ok(response)
             }
@@ -125,16 +128,15 @@ impl LeaseService {
             ..Default::default()
         };
 
-        if let Some(remaining) = remaining {
-            let lease = server.find_lease(request.id).await?;
-            if let Some(lease) = lease {
-                response.ttl = remaining;
-                response.granted_ttl = lease.ttl_secs;
-                if request.keys {
-                    let operation = Operation::ListLeaseKeys(&lease.keys);
-                    server.authorize(caller, operation).await?;
-                    response.keys = lease.keys;
-                }
+        if let Some(remaining) = remaining
+            && let Some(granted_ttl) = server.find_granted_ttl(request.id).await?
+        {
+            response.ttl = remaining;
+            response.granted_ttl = granted_ttl;
+            if request.keys {
+                response.keys = server.read_lease_keys(caller, request.id).await?;
+                let operation = Operation::ListLeaseKeys(&response.keys);
+                server.authorize(caller, operation).await?;
             }
         }
         response.header = Some(server.header(server.reader.revision()));
@@ -148,15 +150,15 @@ impl LeaseService {
     ) -> Result<pb::LeaseLeasesResponse, Status> {
         let Self(server) = self;
         server.authorize(caller, Operation::ListLeases).await?;
-        let mut leases = server.reader.leases();
-        // The lessor only determines the order: it learns of grants and revocations after their
-        // clients were answered. A lease that it does not know yet was just granted.
-        if let Some(ids) = server.lessor.by_deadline() {
-            let order: HashMap<i64, usize> = ids.into_iter().zip(0..).collect();
-            leases.sort_by_key(|lease| order.get(&lease.id).copied().unwrap_or(usize::MAX));
-        }
-        let to_status = |lease: LeaseView| pb::LeaseStatus { id: lease.id };
-        let leases = leases.into_iter().map(to_status).collect();
+
+        let shared = server.clone();
+        let attempt = move |meter: &ReadMeter| {
+            let is_within_limit = meter.visit_keys(shared.reader.lease_count());
+            is_within_limit.then(|| shared.leases_by_deadline())
+        };
+        let places = &server.client_of(caller).places;
+        let leases = server.reads.run(places, Box::new(attempt)).await?;
+
         let header = Some(server.header(server.reader.revision()));
         Ok(pb::LeaseLeasesResponse { header, leases })
     }
@@ -177,11 +179,34 @@ impl Server {
     }
 
     /// Looks up a lease that the leader knows. This member may have to catch up first.
-    async fn find_lease(&self, id: i64) -> Result<Option<LeaseView>, Status> {
+    async fn find_granted_ttl(&self, id: i64) -> Result<Option<i64>, Status> {
         if !self.reader.has_lease(id) {
             self.ensure_linearizable().await?;
         }
-        Ok(self.reader.lease(id))
+        Ok(self.reader.lease_ttl_secs(id))
+    }
+
+    async fn read_lease_keys(&self, caller: &Caller, id: i64) -> Result<Vec<Bytes>, Status> {
+        let keys = self.reader.lease_keys(id);
+        let attempt = move |meter: &ReadMeter| {
+            let is_within_limit = meter.visit_keys(keys.iter().len());
+            is_within_limit.then(|| keys.iter().map(Bytes::copy_from_slice).collect())
+        };
+        self.reads
+            .run(&self.client_of(caller).places, Box::new(attempt))
+            .await
+    }
+
+    fn leases_by_deadline(&self) -> Vec<pb::LeaseStatus> {
+        let mut leases = self.reader.leases();
+        // The lessor only determines the order: it learns of grants and revocations after their
+        // clients were answered. A lease that it does not know yet was just granted.
+        if let Some(ids) = self.lessor.by_deadline() {
+            let order: HashMap<i64, usize> = ids.into_iter().zip(0..).collect();
+            leases.sort_by_cached_key(|lease| order.get(&lease.id).copied().unwrap_or(usize::MAX));
+        }
+        let to_status = |lease: LeaseView| pb::LeaseStatus { id: lease.id };
+        leases.into_iter().map(to_status).collect()
     }
 }
 
@@ -261,6 +286,7 @@ async fn renew_received(
     // a later revision than this header.
     let header = server.header(server.reader.revision());
     let ttls = server.renew_leases(&ids).await?;
+    server.note_lease_holder(caller, &ids);
     let to_response = |(&id, ttl)| pb::LeaseKeepAliveResponse {
         header: Some(header),
         id,

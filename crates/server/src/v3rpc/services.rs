@@ -26,7 +26,7 @@ use super::{
         interceptor::{self, Call, MeteredRequest, MeteredResponse, WritePermit},
         request::read_message,
         response::{ResponseBody, respond},
-        rpc_table::{self, Access, RPCS, Service},
+        rpc_table::{self, Access, Kind, RPCS, Rpc, Service},
     },
     health::HealthService,
     kv::KvService,
@@ -35,7 +35,12 @@ use super::{
     maintenance::MaintenanceService,
     watch::WatchBody,
 };
-use crate::{auth::Caller, connection::Incoming, server::Server};
+use crate::{
+    auth::Caller,
+    clients::{Client, ClientConnection},
+    connection::Incoming,
+    server::Server,
+};
 
 /// All gRPC services of a member.
 #[derive(Clone)]
@@ -85,6 +90,7 @@ impl Services {
     pub(crate) fn call(
         &self,
         request: Request<Incoming>,
+        connection: &ClientConnection,
     ) -> impl Future<Output = Response<MeteredResponse>> {
         async move {
             let Some(index) = rpc_table::find_index(request.uri().path()) else {
@@ -92,17 +98,28 @@ impl Services {
             };
 
             let rpc = &RPCS[index];
-            let call = Call::start(self.server.clone(), index, request.headers());
+            let mut caller = Caller::new(request.headers(), request.extensions());
+            let client = match connection.client(&self.server, &caller) {
+                Ok(client) => client,
+                Err(_) => Box::pin(self.client_of_unknown_token(rpc, &caller, connection)).await,
+            };
+            caller.client = Some(client.clone());
+
+            let mut call = Call::start(self.server.clone(), client, index, request.headers());
             if call.lacks_leader() {
                 Box::pin(self.server.wait_for_election()).await;
             }
 
-            let caller = Caller::new(request.headers(), request.extensions());
             let response = match self.admit(&call, &caller, request.headers()).await {
-                Ok(_write_permit) => match rpc.service {
+                Ok(write_permit) => match rpc.service {
                     Service::Kv => {
                         let body = call.meter_request(request.into_body());
-                        respond(self.kv.call(&caller, rpc.method, body).await)
+                        let keys = &mut call.keys;
+                        respond(
+                            self.kv
+                                .call(&caller, rpc.method, body, write_permit, keys)
+                                .await,
+                        )
                     }
                     Service::Lease => {
                         let body = call.meter_request(request.into_body());
@@ -129,12 +146,29 @@ impl Services {
                     status.into_http().map(ResponseBody::Tonic)
                 }
                 Err(status) => {
+                    call.client.count_requests(1, 0);
                     interceptor::drain(request);
                     status.into_http().map(ResponseBody::Tonic)
                 }
             };
             call.meter_response(response)
         }
+    }
+
+    /// The token may be so new that this member has not applied it. A stream keeps its client for a
+    /// long time, so the member catches up first.
+    async fn client_of_unknown_token(
+        &self,
+        rpc: &Rpc,
+        caller: &Caller,
+        connection: &ClientConnection,
+    ) -> Arc<Client> {
+        let server = &self.server;
+        if rpc.kind == Kind::BidiStream && server.leader().is_some() {
+            let _caught_up = server.ensure_linearizable().await;
+        }
+        let client = connection.client(server, caller);
+        client.unwrap_or_else(|_| connection.client_with_user(server, None))
     }
 
     async fn call_audit(
@@ -178,6 +212,7 @@ where
     if call.is_compressed() {
         compression::remove_encoding(request.headers_mut());
     }
+    request.extensions_mut().insert(call.client.clone());
     let request = request.map(|body| call.meter_request(body));
     let answered = service.clone().call(request);
     Box::pin(answered.map(|response| {

@@ -3,7 +3,8 @@
 //! A watch stream has no task and no queue of its own. The connection polls it when it can send,
 //! and only then does [`ServerWatchStream`] read events and requests. So a slow client costs only
 //! the result of one [`WatchStream::poll`] and a position in the history, and does not delay other
-//! clients.
+//! clients. If that poll has much to read, it [waits for its turn](crate::read), and continues on a
+//! blocking thread.
 //!
 //! One event may have thousands of watchers, so the work per watcher is kept small, in particular
 //! the memory that it touches. If consecutive streams of a thread send the same responses, these
@@ -26,7 +27,7 @@ use catena_api::{
     etcd::etcdserverpb::{self as pb, watch_request::RequestUnion},
 };
 use catena_runtime::BoxFuture;
-use catena_store::{AuthVersion, WatchStream};
+use catena_store::{AuthVersion, Delivery, Fatal, ReadMeter, WatchStream};
 use futures_util::{StreamExt, stream::BoxStream};
 use hyper::body::{Body, Frame};
 use prost::Message;
@@ -38,7 +39,10 @@ use super::{
     grpc::{interceptor::MeteredRequest, request::MessageStream, response},
     watch_access::{self, CheckedRequest, WatchOwner},
 };
-use crate::{auth::Caller, error::engine_error_status, metrics::GaugeGuard, server::Server};
+use crate::{
+    auth::Caller, clients::WatchCount, error::engine_error_status, metrics::GaugeGuard,
+    read::CLIENT_THREAD_LIMIT, server::Server,
+};
 
 /// Bytes of events that are read at a time. Enough to fill the flow control window of a connection,
 /// but little enough to be held in memory for each client that does not read.
@@ -131,7 +135,10 @@ fn encode_cached(responses: Vec<pb::WatchResponse>) -> Result<Bytes, Status> {
 /// A watch stream, which may contain many watches.
 pub(crate) struct ServerWatchStream {
     server: Arc<Server>,
+    /// An empty stand-in during a `long_poll`, which owns the watches.
     watches: WatchStream,
+    /// A poll on a blocking thread. The stream does nothing else until it has ended.
+    long_poll: Option<BoxFuture<'static, Result<Polled, Status>>>,
     /// Responses that have not been sent yet.
     pending: VecDeque<pb::WatchResponse>,
     /// The version of the permissions that all watches were checked against.
@@ -141,6 +148,9 @@ pub(crate) struct ServerWatchStream {
     is_control_ready: bool,
     ended: bool,
 }
+
+/// The watches of a stream, and the result of polling them.
+type Polled = (WatchStream, Result<Vec<Delivery>, Fatal>);
 
 /// Inputs other than events. They share a waker of their own, so that they are polled only if one
 /// of them is ready.
@@ -156,6 +166,7 @@ struct ControlInputs {
     /// Counts this stream in the metrics.
     _streams: GaugeGuard,
     watchers: GaugeGuard,
+    client_watches: WatchCount,
 }
 
 /// An event of [`ControlInputs`].
@@ -194,6 +205,7 @@ impl ControlInputs {
                 caller.clone(),
                 requests,
             )),
+            client_watches: WatchCount::new(server.client_of(&caller).clone()),
             owner: WatchOwner::new(caller),
             auth_changed: Box::pin(server.reader.auth_changed(auth_version)),
             progress_timer: server.runtime.clock.sleep(progress_interval),
@@ -238,6 +250,7 @@ impl ServerWatchStream {
             control: Box::new(control),
             auth_version,
             watches,
+            long_poll: None,
             pending: VecDeque::new(),
             is_control_ready: true,
             ended: false,
@@ -257,8 +270,7 @@ impl ServerWatchStream {
             if self.ended {
                 return Poll::Ready(None);
             }
-            // Reading a long history without matching events must not block the other tasks of the
-            // thread.
+            // Many watches without matching events must not block the other tasks of the thread.
             let budget = ready!(coop::poll_proceed(cx));
             let stepped = ready!(self.poll_step(cx));
             budget.made_progress();
@@ -271,7 +283,15 @@ impl ServerWatchStream {
     }
 
     /// Waits for an event or a control input, and handles it.
-    fn poll_step(&mut self, cx: &Context<'_>) -> Poll<Result<(), Status>> {
+    fn poll_step(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        if let Some(long_poll) = &mut self.long_poll {
+            let polled = ready!(long_poll.as_mut().poll(cx));
+            self.long_poll = None;
+            let (watches, deliveries) = polled?;
+            self.watches = watches;
+            return Poll::Ready(self.push_deliveries(deliveries));
+        }
+
         if self.is_control_ready {
             match self.control.poll_event() {
                 Poll::Ready(event) => return Poll::Ready(self.handle_control(event)),
@@ -293,7 +313,7 @@ impl ServerWatchStream {
             ControlEvent::AuthChanged => drop(self.cancel_forbidden()),
             ControlEvent::Request(Some(request)) => {
                 self.handle_request(request?);
-                self.control.watchers.set(self.watches.len() as i64);
+                self.count_watches();
             }
             // The client has closed its side. Its watches continue.
             ControlEvent::Request(None) => self.control.requests = None,
@@ -335,10 +355,49 @@ impl ServerWatchStream {
         }
     }
 
-    /// Reads events and converts them to responses.
+    fn count_watches(&mut self) {
+        self.control.watchers.set(self.watches.len() as i64);
+        self.control.client_watches.set(self.watches.len() as u64);
+    }
+
+    /// Reads events, as far as that is cheap.
     fn poll_watches(&mut self) -> Result<(), Status> {
+        let meter = ReadMeter::new(CLIENT_THREAD_LIMIT);
+        let deliveries = self.watches.poll_within(POLL_BYTES_MAX, &meter);
+        self.push_deliveries(deliveries)?;
+        if meter.is_exceeded() {
+            self.prepare_long_poll();
+        }
+        Ok(())
+    }
+
+    /// The poll begins when the pending responses have been sent. So a client that does not read
+    /// takes no turn.
+    #[cold]
+    fn prepare_long_poll(&mut self) {
+        let stand_in = self.server.reader.watch();
+        let mut watches = Some(std::mem::replace(&mut self.watches, stand_in));
+        let mut deliveries = Vec::new();
+        let attempt = move |meter: &ReadMeter| {
+            match watches.as_mut()?.poll_within(POLL_BYTES_MAX, meter) {
+                Ok(more) => deliveries.extend(more),
+                Err(fatal) => return Some((watches.take()?, Err(fatal))),
+            }
+            if meter.is_exceeded() {
+                return None;
+            }
+            Some((watches.take()?, Ok(std::mem::take(&mut deliveries))))
+        };
+
+        let server = self.server.clone();
+        let client = self.control.client_watches.client.clone();
+        let long_poll = async move { server.reads.run(&client.places, Box::new(attempt)).await };
+        self.long_poll = Some(Box::pin(long_poll));
+    }
+
+    /// Converts events to responses.
+    fn push_deliveries(&mut self, deliveries: Result<Vec<Delivery>, Fatal>) -> Result<(), Status> {
         let limit = self.server.config.receive_bytes_max();
-        let deliveries = self.watches.poll(POLL_BYTES_MAX);
         let mut deliveries = deliveries.map_err(|fatal| engine_error_status(&fatal))?;
         // The events may be newer than a change of permissions whose notification is still to come.
         if self.server.reader.auth_version() != self.auth_version {
@@ -363,7 +422,7 @@ impl ServerWatchStream {
         self.auth_version = version;
         self.control.auth_changed = Box::pin(self.server.reader.auth_changed(version));
         self.is_control_ready = true;
-        self.control.watchers.set(self.watches.len() as i64);
+        self.count_watches();
         let canceled = responses.iter().map(|response| response.watch_id).collect();
         for response in responses {
             self.push(response);

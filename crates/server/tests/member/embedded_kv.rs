@@ -102,7 +102,7 @@ impl Tasks for HeldReads {
         name: &'static str,
         work: Box<dyn FnOnce() + Send>,
     ) -> BoxFuture<'static, ()> {
-        if name != "range" {
+        if name != "read" {
             return self.tasks.blocking(name, work);
         }
         self.held.lock().push(work);

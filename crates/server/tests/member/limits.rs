@@ -225,3 +225,29 @@ async fn call_without_a_message_ends() {
     let status = Status::from_header_map(response.unwrap().headers()).unwrap();
     assert_eq!(status.code(), Code::DeadlineExceeded);
 }
+
+/// F4. The responses exceed the memory of their pool, and the last ones even exceed it alone.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_reads_take_turns_instead_of_failing() {
+    let fixture = MemberFixture::start().await;
+    for key in ["large/a", "large/b"] {
+        fixture.put(key, &"v".repeat(1 << 20)).await;
+    }
+
+    let read = async |copies: usize| {
+        let range = pb::request_op::Request::RequestRange(crate::fixture::prefix("large/"));
+        let txn = pb::TxnRequest {
+            success: vec![
+                pb::RequestOp {
+                    request: Some(range)
+                };
+                copies
+            ],
+            ..Default::default()
+        };
+        let mut kv = fixture.kv().max_decoding_message_size(usize::MAX);
+        let response = kv.txn(txn).await.unwrap().into_inner();
+        assert_eq!(prost::Message::encoded_len(&response) >> 20, 2 * copies);
+    };
+    futures_util::future::join_all([25, 25, 25, 65, 65].map(read)).await;
+}

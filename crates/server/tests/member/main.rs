@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod audit;
+mod clients;
 mod embedded_kv;
 mod embedding;
 mod fixture;

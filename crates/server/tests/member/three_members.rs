@@ -17,8 +17,8 @@ use crate::{
 };
 
 /// The members of a cluster.
-struct Cluster {
-    members: Vec<MemberFixture>,
+pub(crate) struct Cluster {
+    pub(crate) members: Vec<MemberFixture>,
     /// Names and peer URLs, as in `--initial-cluster`.
     initial: Vec<(String, String)>,
 }
@@ -47,7 +47,7 @@ async fn start(config: ServerConfig, dir: TempDir) -> MemberFixture {
 }
 
 impl Cluster {
-    async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         Self::start_with(Engine::Memory).await
     }
 

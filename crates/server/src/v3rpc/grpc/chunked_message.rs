@@ -36,6 +36,8 @@ const OP_TXN: u32 = 4;
 pub(crate) struct ChunkedMessage {
     chunks: VecDeque<Bytes>,
     buffer: BytesMut,
+    /// The bytes that have not been returned as chunks.
+    pub(crate) remaining_bytes: usize,
 }
 
 /// A message that can be encoded in chunks.
@@ -47,8 +49,12 @@ pub(crate) trait EncodeChunks: Message + Default {
 impl ChunkedMessage {
     /// Encodes `response` as a gRPC message, with its length prefix.
     pub(crate) fn encode(response: impl EncodeChunks) -> Result<Self, Status> {
-        let prefix = length_prefix::prefix(response.encoded_len())?;
-        let mut chunks = Self::default();
+        let length = response.encoded_len();
+        let prefix = length_prefix::prefix(length)?;
+        let mut chunks = Self {
+            remaining_bytes: prefix.len() + length,
+            ..Self::default()
+        };
         chunks.reserve(prefix.len());
         chunks.buffer.put_slice(&prefix);
         response.encode_chunks(&mut chunks);
@@ -59,6 +65,7 @@ impl ChunkedMessage {
     /// The next chunk of at most `bytes` bytes; `None` after the last.
     pub(crate) fn next_chunk(&mut self, bytes: usize) -> Option<Bytes> {
         let chunk = self.chunks.front_mut()?;
+        self.remaining_bytes -= chunk.len().min(bytes);
         if chunk.len() > bytes {
             return Some(chunk.split_to(bytes));
         }

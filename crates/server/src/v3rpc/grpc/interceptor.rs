@@ -34,8 +34,9 @@ use super::{
     memory_budget::Reservation,
     response::{self, ResponseBody},
     rpc_table::{Kind, LearnerPolicy, RPCS, Rpc, WriteLimit},
+    slow_request::{self, CallKeys},
 };
-use crate::{connection::Incoming, metrics::RejectReason, server::Server};
+use crate::{clients::Client, connection::Incoming, metrics::RejectReason, server::Server};
 
 // Created once, since every call looks them up.
 static CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
@@ -87,6 +88,9 @@ pub(crate) fn drain(request: Request<Incoming>) {
 /// A call, from its first byte to its last. It updates the metrics when dropped.
 pub(crate) struct Call {
     server: Arc<Server>,
+    pub(crate) client: Arc<Client>,
+    /// Set by the handler, for the log.
+    pub(crate) keys: CallKeys,
     rpc_index: usize,
     began: Duration,
     /// Whether the client requires a leader, by the header `hasleader`.
@@ -100,7 +104,12 @@ pub(crate) struct Call {
 
 impl Call {
     /// Counts the start of a call.
-    pub(crate) fn start(server: Arc<Server>, rpc_index: usize, headers: &HeaderMap) -> Self {
+    pub(crate) fn start(
+        server: Arc<Server>,
+        client: Arc<Client>,
+        rpc_index: usize,
+        headers: &HeaderMap,
+    ) -> Self {
         server.metrics.rpc.series(rpc_index).started.inc();
         let began = server.runtime.clock.now();
         let encoding = Encoding::of_request(headers);
@@ -108,6 +117,8 @@ impl Call {
             .then(|| Arc::new(Mutex::new(server.request_memory.reserve())));
         Self {
             server,
+            client,
+            keys: CallKeys::default(),
             rpc_index,
             began,
             requires_leader: headers
@@ -162,6 +173,7 @@ impl Call {
             body,
             reservation: self.server.request_memory.reserve(),
             server: self.server.clone(),
+            client: self.client.clone(),
             rpc_index: self.rpc_index,
             message_counter: MessageCounter::default(),
             decompressor: self
@@ -206,12 +218,7 @@ impl Drop for Call {
 
         let rpc = self.rpc();
         if rpc.kind == Kind::Unary && took > self.server.config.warning_unary_duration {
-            tracing::warn!(
-                method = format!("/{}/{}", rpc.service.name(), rpc.method),
-                time_spent = ?took,
-                code = ?code,
-                "request stats"
-            );
+            slow_request::log(rpc, &self.client.id, &self.keys, code, took);
         }
     }
 }
@@ -232,6 +239,7 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct MeteredRequest {
     body: Incoming,
     server: Arc<Server>,
+    client: Arc<Client>,
     rpc_index: usize,
     message_counter: MessageCounter,
     /// For compressed requests, with the memory of their decompressed messages.
@@ -255,6 +263,7 @@ impl MeteredRequest {
         metrics
             .rpc
             .received(self.rpc_index, counts.messages, counts.bytes);
+        self.client.count_requests(counts.messages, data.len());
 
         if !self
             .reservation
@@ -390,6 +399,7 @@ impl MeteredResponse {
             let counts = self.message_counter.advance(data);
             let metrics = &call.server.metrics.rpc;
             metrics.sent(call.rpc_index, counts.messages, counts.bytes);
+            call.client.count_response(data.len());
         }
     }
 }

@@ -1,33 +1,24 @@
 //! Large responses, which are sent in chunks and count towards a memory limit.
 //!
-//! A response is encoded completely, and stays in memory until the client has read it. The memory
-//! of all large responses is limited; beyond the limit, reads are rejected. It is released when the
-//! last chunk has been passed to the connection, so chunks are passed only as fast as the client
-//! reads. If a client stops reading for [`STALL_TIMEOUT`], its response is dropped.
+//! A response is encoded completely, and its [memory](crate::read::ResponseMemory) is released chunk
+//! by chunk. So chunks are passed to the connection only as fast as the client reads. A response is
+//! dropped if its client stops reading, or reads slowly while other reads wait for the memory.
 
 use std::{
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     task::{Context, Poll},
     time::Duration,
 };
 
 use bytes::Bytes;
-use catena_api::errors;
 use catena_runtime::Task;
 use hyper::body::{Body, Frame};
 use parking_lot::Mutex;
 use tonic::Status;
 
-use super::{
-    chunked_message::{ChunkedMessage, EncodeChunks},
-    memory_budget::Reservation,
-    response::ok_trailers,
-};
-use crate::{metrics::RejectReason, server::Server};
+use super::{chunked_message::ChunkedMessage, response::ok_trailers};
+use crate::{clients::Client, metrics::RejectReason, read::ResponseReservation, server::Server};
 
 /// Smaller responses do not count towards the limit, since the buffers of a connection may hold as
 /// much.
@@ -39,56 +30,43 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// A response is dropped if the client reads nothing of it for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// While other reads wait for memory, a client must read its large responses at this rate, in total.
+const BYTES_PER_SEC_MIN: u64 = 1 << 20;
+
+/// The time over which the rate is measured.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 /// The part of a response that has not been sent.
 struct Unsent {
     chunks: ChunkedMessage,
-    _reservation: Reservation,
+    reservation: ResponseReservation,
 }
 
 /// A response that is sent in chunks.
 pub(crate) struct LargeResponse {
     unsent: Arc<Mutex<Option<Unsent>>>,
-    /// Number of chunks passed to the connection.
-    chunks_read: Arc<AtomicU64>,
+    client: Arc<Client>,
     has_ended: bool,
-    _stall_check: Task,
+    _rate_check: Task,
 }
 
 impl LargeResponse {
-    /// Encodes `message`. Fails if the large responses would use too much memory.
-    pub(crate) fn try_new(
-        server: &Arc<Server>,
-        message: impl EncodeChunks,
-    ) -> Result<Self, Status> {
-        let bytes = message.encoded_len();
-        let mut reservation = server.response_memory.reserve();
-        if !reservation.try_resize(bytes) {
-            server.metrics.count_rejection(RejectReason::ResponseBytes);
-            tracing::warn!(
-                bytes,
-                "response rejected: unread responses use too much memory"
-            );
-            return Err(errors::TOO_MANY_REQUESTS.into());
-        }
-
-        let chunks = ChunkedMessage::encode(message)?;
-        let rest = Unsent {
+    pub(crate) fn new(
+        server: Arc<Server>,
+        client: Arc<Client>,
+        chunks: ChunkedMessage,
+        reservation: ResponseReservation,
+    ) -> Self {
+        let unsent = Arc::new(Mutex::new(Some(Unsent {
             chunks,
-            _reservation: reservation,
-        };
-        Ok(Self::new(server.clone(), rest))
-    }
-
-    fn new(server: Arc<Server>, rest: Unsent) -> Self {
-        let unsent = Arc::new(Mutex::new(Some(rest)));
-        let chunks_read = Arc::new(AtomicU64::new(0));
-        let tasks = server.runtime.tasks.clone();
-        let stall_check = drop_when_stalled(server, unsent.clone(), chunks_read.clone());
+            reservation,
+        })));
+        let rate_check = drop_when_slow(server.clone(), client.clone(), unsent.clone());
         Self {
             unsent,
-            chunks_read,
+            client,
             has_ended: false,
-            _stall_check: tasks.spawn("large-response", Box::pin(stall_check)),
+            _rate_check: server.spawn("large-response", rate_check),
         }
     }
 
@@ -100,6 +78,9 @@ impl LargeResponse {
             return Err(Status::cancelled("response was not read in time"));
         };
         if let Some(chunk) = rest.chunks.next_chunk(CHUNK_BYTES) {
+            rest.reservation.shrink_to(rest.chunks.remaining_bytes);
+            let sent = &self.client.large_response_bytes;
+            sent.fetch_add(chunk.len() as u64, Ordering::Relaxed);
             return Ok(Frame::data(chunk));
         }
         // Releases the reserved memory.
@@ -109,24 +90,50 @@ impl LargeResponse {
     }
 }
 
-/// Drops the rest of a response once the client has read nothing of it for [`STALL_TIMEOUT`].
-async fn drop_when_stalled(
+/// Drops the rest of a response once its client is too slow.
+async fn drop_when_slow(
     server: Arc<Server>,
+    client: Arc<Client>,
     unsent: Arc<Mutex<Option<Unsent>>>,
-    chunks_read: Arc<AtomicU64>,
 ) {
-    let mut before = 0;
+    let remaining_bytes = || {
+        unsent
+            .lock()
+            .as_ref()
+            .map(|rest| rest.chunks.remaining_bytes)
+    };
+    let sent_to_client = || client.large_response_bytes.load(Ordering::Relaxed);
+    let mut stalled = Duration::ZERO;
+
     loop {
-        server.runtime.clock.sleep(STALL_TIMEOUT).await;
-        let now = chunks_read.load(Ordering::Relaxed);
-        if now == before {
-            break;
+        let remaining_before = remaining_bytes();
+        let sent_before = sent_to_client();
+        server.runtime.clock.sleep(CHECK_INTERVAL).await;
+
+        let Some(is_awaited) = unsent
+            .lock()
+            .as_ref()
+            .map(|rest| rest.reservation.is_awaited())
+        else {
+            return;
+        };
+        if remaining_bytes() == remaining_before {
+            stalled += CHECK_INTERVAL;
+        } else {
+            stalled = Duration::ZERO;
         }
-        before = now;
+        let bytes_per_sec = (sent_to_client() - sent_before) / CHECK_INTERVAL.as_secs();
+        if stalled >= STALL_TIMEOUT || (is_awaited && bytes_per_sec < BYTES_PER_SEC_MIN) {
+            *unsent.lock() = None;
+            server.metrics.count_rejection(RejectReason::ResponseBytes);
+            tracing::warn!(
+                remote = client.id.address,
+                bytes_per_sec,
+                "response dropped: the client does not read it"
+            );
+            return;
+        }
     }
-    *unsent.lock() = None;
-    server.metrics.count_rejection(RejectReason::ResponseBytes);
-    tracing::warn!("response dropped: the client does not read it");
 }
 
 impl Body for LargeResponse {
@@ -137,7 +144,6 @@ impl Body for LargeResponse {
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        self.chunks_read.fetch_add(1, Ordering::Relaxed);
         let more = !self.has_ended;
         Poll::Ready(more.then(|| self.next_frame()))
     }

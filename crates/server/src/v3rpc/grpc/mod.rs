@@ -5,8 +5,9 @@
 //! - `request`, `response`: decoding and encoding of messages for the services that do not use
 //!   tonic
 //! - `compression`: compressed requests
-//! - `large_response`, `chunked_message`, `memory_budget`: responses that are sent in chunks,
-//!   within a memory limit
+//! - `large_response`, `chunked_message`: responses that are sent in chunks
+//! - `memory_budget`: the limit of the memory for incomplete messages
+//! - `slow_request`: the log line of a call that has taken long
 //! - `length_prefix`: the framing of messages
 
 pub(crate) mod chunked_message;
@@ -18,3 +19,4 @@ pub(crate) mod memory_budget;
 pub(crate) mod request;
 pub(crate) mod response;
 pub(crate) mod rpc_table;
+pub(crate) mod slow_request;

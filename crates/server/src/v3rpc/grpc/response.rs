@@ -3,7 +3,6 @@
 use std::{
     mem,
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -14,12 +13,8 @@ use hyper::body::{Body, Frame, SizeHint};
 use prost::Message;
 use tonic::{Status, body::Body as GrpcBody, metadata::GRPC_CONTENT_TYPE};
 
-use super::{
-    chunked_message::EncodeChunks,
-    large_response::{LARGE_RESPONSE_BYTES_MIN, LargeResponse},
-    length_prefix,
-};
-use crate::{server::Server, v3rpc::watch::WatchBody};
+use super::{large_response::LargeResponse, length_prefix};
+use crate::v3rpc::watch::WatchBody;
 
 /// The body of a response. Messages are encoded, with their length prefixes.
 pub(crate) enum ResponseBody {
@@ -83,18 +78,6 @@ impl ResponseBody {
     /// A unary response.
     pub(crate) fn message(message: impl Message) -> Result<Self, Status> {
         encode_messages(&[message]).map(Self::Message)
-    }
-
-    /// The response to a read. If it is large, it is sent in chunks, and rejected if unread
-    /// responses use too much memory.
-    pub(crate) fn read_response(
-        server: &Arc<Server>,
-        message: impl EncodeChunks,
-    ) -> Result<Self, Status> {
-        match message.encoded_len() {
-            ..LARGE_RESPONSE_BYTES_MIN => Self::message(message),
-            _ => LargeResponse::try_new(server, message).map(Self::Large),
-        }
     }
 
     /// A stream of messages.

@@ -153,7 +153,7 @@ use Access::{ByRequest, Open};
 use Service::{Audit, Auth, Cluster, Election, Health, Kv, Lease, Lock, Maintenance, Watch};
 
 /// All RPCs.
-pub(crate) static RPCS: [Rpc; 53] = [
+pub(crate) static RPCS: [Rpc; 54] = [
     rpc(Kv, "Range", Kind::Unary, LearnerPolicy::Serializable).access(ByRequest),
     stream(Kv, "RangeStream", Kind::ServerStream).access(ByRequest),
     write(Kv, "Put").access(ByRequest),
@@ -213,6 +213,7 @@ pub(crate) static RPCS: [Rpc; 53] = [
     stream(Health, "Watch", Kind::ServerStream).access(Open),
     unary(Audit, "Search").access(ByRequest),
     unary(Audit, "Report").access(ANY_USER),
+    rpc(Audit, "Clients", Kind::Unary, LearnerPolicy::Serves),
 ];
 
 /// The index in [`RPCS`] of the RPC with this path, such as `/etcdserverpb.KV/Range`.

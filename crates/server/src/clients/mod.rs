@@ -1,0 +1,22 @@
+//! Who is loading the store: what each client of this member uses.
+//!
+//! A *client* is one user on one connection. When the connection closes, its figures are added to
+//! those of the closed connections of the same user and host. So a loop of `etcdctl` is visible too.
+//! Everything is only in memory.
+//!
+//! - `client`: the counters of one client
+//! - `table`: all clients of this member
+//! - `connection`: finds the client of a call
+//! - `lease_holders`: the client that has last granted or renewed each lease
+//! - `service`: the list of the clients of all members
+
+mod client;
+mod connection;
+mod lease_holders;
+mod service;
+mod table;
+
+pub(crate) use client::{Client, ClientId, WatchCount};
+pub(crate) use connection::ClientConnection;
+pub(crate) use service::register_handler;
+pub(crate) use table::{Clients, run};
