@@ -42,6 +42,14 @@ impl User {
         })
     }
 
+    /// Without authentication, everybody is an administrator.
+    pub(crate) fn check_is_administrator(&self) -> Result<()> {
+        match &self.identity {
+            Some(identity) if !identity.has_scope(ADMIN_SCOPE) => Err(missing_scope(ADMIN_SCOPE)),
+            _ => Ok(()),
+        }
+    }
+
     pub(crate) fn check_may_change(&self) -> Result<()> {
         match self.may_change {
             true => Ok(()),

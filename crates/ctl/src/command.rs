@@ -10,7 +10,7 @@ use catena_app::{
 use catena_client::Kv;
 use catena_registry::{Registry, RegistryOptions};
 
-use super::{StoreOptions, audit, auth, config, database, grant, svc};
+use super::{StoreOptions, audit, auth, clients, config, database, grant, svc};
 
 /// The subcommands that do not depend on a particular service.
 #[derive(clap::Subcommand, Clone, Debug)]
@@ -37,6 +37,9 @@ pub enum Resource {
     /// Show who has changed what, from the audit logs of all members; exits with 1 if a member
     /// cannot be searched
     Audit(audit::Command),
+    /// Show who is loading the store: the requests, bytes, watches and leases of each client; exits
+    /// with 1 if a member does not answer
+    Clients(clients::Command),
     /// Change the database that the store remembers for a service
     #[command(subcommand)]
     Database(database::Command),
@@ -47,8 +50,8 @@ impl Resource {
     fn needs_store(&self) -> bool {
         match self {
             Self::Auth(command) => command.needs_store(),
-            // That answer needs a quorum, and a search does not.
-            Self::Audit(_) => false,
+            // That answer needs a quorum, and these commands do not.
+            Self::Audit(_) | Self::Clients(_) => false,
             _ => true,
         }
     }
@@ -109,6 +112,7 @@ pub async fn run(
             done?;
         }
         Resource::Audit(command) => audit::run(&store, command).await?,
+        Resource::Clients(command) => clients::run(&store, command).await?,
         Resource::Database(command) => database::run(kv, namespace, command).await?,
         Resource::Auth(command) => auth::run(kv, namespace, command).await?,
         Resource::Grant(command) => grant::run(&store, namespace, command, modules).await?,

@@ -9,6 +9,7 @@
 
 mod audit;
 mod auth;
+mod clients;
 mod command;
 mod config;
 mod database;

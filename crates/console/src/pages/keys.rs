@@ -4,7 +4,7 @@ use catena_client::pb::KeyValueView;
 use catena_middleware::Result;
 use maud::{Markup, html};
 
-use super::audit;
+use super::{audit, clients};
 use crate::{
     console::Console,
     errors::not_found,
@@ -33,6 +33,7 @@ pub(super) fn tabs(current: &str) -> Markup {
             a.tab href="keys" aria-current=[(current == "keys").then_some("true")] { (t("Keys", "键")) }
             a.tab href="documents" aria-current=[(current == "documents").then_some("true")] { (t("Documents", "配置文档")) }
             a.tab href="leases" aria-current=[(current == "leases").then_some("true")] { (t("Leases", "租约")) }
+            a.tab href="clients" aria-current=[(current == "clients").then_some("true")] { (clients::title()) }
             a.tab href="audit" { (audit::title()) }
         }
     }

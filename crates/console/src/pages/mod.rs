@@ -6,6 +6,7 @@ mod audit;
 mod canary;
 mod changes;
 mod charts;
+mod clients;
 pub(crate) mod documents;
 mod keys;
 mod leases;

@@ -45,6 +45,7 @@ fn by_name<'a>(
         "routes" => Box::pin(super::routes::page(console, user, params)),
         "keys" => Box::pin(keys::list(console, user, params)),
         "leases" => Box::pin(super::leases::page(console, params)),
+        "clients" => Box::pin(super::clients::page(console, user, params)),
         "audit" => Box::pin(super::audit::page(console, user, params)),
         "key" => Box::pin(keys::one(console, user, params)),
         "documents" => Box::pin(documents::list(console, user, params)),
@@ -69,7 +70,7 @@ pub(crate) fn section(name: &str) -> &str {
     match name {
         "" | "changes" => "./",
         "service" | "charts" => "services",
-        "key" | "documents" | "document" | "audit" | "leases" => "keys",
+        "key" | "documents" | "document" | "audit" | "leases" | "clients" => "keys",
         "trace" => "traces",
         "order" | "dead-letters" => "orders",
         other => other,

@@ -1,4 +1,4 @@
-//! `catena ctl svc` and `catena ctl config`.
+//! `catena ctl svc`, `config` and `clients`.
 
 use std::fs;
 
@@ -12,6 +12,10 @@ pub(crate) const CASES: &[Case] = &[
     case!(ctl_svc_lists_watches_and_overrides_instances),
     case!(ctl_config_publishes_rolls_back_and_removes_documents),
     case!(ctl_config_manages_gray_rules_and_schemas),
+    case!(ctl_clients_needs_catena_and_an_administrator).fresh(&["--bcrypt-cost=4"]),
+    case!(slow_request_is_logged_with_key_and_client_only)
+        .fresh(&["--warning-unary-request-duration=1ns"])
+        .catena_only(),
 ];
 
 async fn ctl_svc_lists_watches_and_overrides_instances(f: &Fixture<'_>) -> Result<()> {
@@ -253,5 +257,57 @@ async fn ctl_config_manages_gray_rules_and_schemas(f: &Fixture<'_>) -> Result<()
     let listed = flat(config(&["listeners", "bar"])?);
     ensure!(listed == "INSTANCE DOCUMENT VERSION STATE WHY", "{listed}");
     f.ok(&["del", "--prefix", "/config"])?;
+    Ok(())
+}
+
+async fn ctl_clients_needs_catena_and_an_administrator(f: &Fixture<'_>) -> Result<()> {
+    let endpoints = format!("--endpoints={}", f.cluster.endpoints());
+    let clients = |flag| catena()?.run(&["ctl", "clients", &endpoints, flag]);
+    if !f.cluster.setup.target.is_catena() {
+        let refusal = clients("--json")?.err()?;
+        ensure!(refusal.contains("needs Catena's store"), "{refusal}");
+        return Ok(());
+    }
+
+    for command in [
+        "user add root:secret",
+        "user grant-role root root",
+        "user add shop:secret",
+        "auth enable",
+        "lease grant 600 --user=shop:secret",
+    ] {
+        f.ok(&Vec::from_iter(command.split(' ')))?;
+    }
+    for flag in ["--json", "--user=shop:secret"] {
+        let refusal = clients(flag)?.err()?;
+        ensure!(refusal.contains("the role `root`"), "{refusal}");
+    }
+
+    let listed = clients("--user=root:secret")?.ok()?;
+    let shop = listed.lines().find(|line| line.starts_with("shop "));
+    let cells = Vec::from_iter(shop.unwrap_or_default().split_whitespace());
+    ensure!(
+        matches!(cells[..], [_, "127.0.0.1", .., "0", "1", _]),
+        "{listed}"
+    );
+    f.ok(&["auth", "disable", "--user=root:secret"]).map(drop)
+}
+
+async fn slow_request_is_logged_with_key_and_client_only(f: &Fixture<'_>) -> Result<()> {
+    f.ok(&["put", "/auth/v1/default/sessions/swordfish", "swordfish"])?;
+
+    let line = wait_until("the log line", STEP_TIMEOUT, async || {
+        let log = f.cluster.members[0].log();
+        let line = log
+            .lines()
+            .find(|line| line.contains("/auth/v1/default/sessions/"));
+        line.map(str::to_owned)
+    })
+    .await?;
+    ensure!(
+        line.contains("KV/Put") && line.contains("127.0.0.1:"),
+        "{line}"
+    );
+    ensure!(!f.cluster.members[0].log().contains("swordfish"));
     Ok(())
 }

@@ -89,6 +89,10 @@ async fn reading_and_changing_need_their_scopes(chain: &mut Chain) -> Result<()>
     let bob = sign_in(&nobody, json!({"username": "bob", "password": "secret"})).await?;
     let reader = sign_in(&nobody, json!({"token": read})).await?;
 
+    let admin = sign_in(&nobody, json!({"token": token("admin").await?})).await?;
+    assert_eq!(admin.get("clients").await?.status, 200);
+    assert_eq!(bob.get("clients").await?.status, 403);
+
     let (_, change) = bob.preview(bob.edit("shop", "a: 1").await?).await?;
     let write = json!({"action": "request", "method": "GET", "path": "/users/1?_method=DELETE"});
     for (page, fields) in [("preview", &change), ("apply", &change), ("apply", &write)] {

@@ -88,6 +88,10 @@ run(process.argv[2], async page => {
   await page.getByRole('row', { name: /\/registry\/v1\/.* \d+ s \d+ s/ }).first().waitFor();
   await checkAccessibility(page);
 
+  await link(page, 'Clients').click();
+  await page.getByRole('row', { name: /in-process|127\.0\.0\.1/ }).first().waitFor();
+  await checkAccessibility(page);
+
   const key = 'key?key=/config/v1/default/shop/main.yaml';
   for (const other of ['services', 'keys', key, 'documents', 'charts', 'traces', 'orders', `order?id=${order}`, 'alerts', 'changes']) {
     await page.goto(other);
