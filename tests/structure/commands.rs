@@ -15,7 +15,7 @@ fn suites_that_cargo_test_leaves_out_are_in_the_script() {
         .unwrap();
     let listed: Vec<_> = list
         .split([' ', ')'])
-        .chain(["kubernetes", "programs"])
+        .chain(["kubernetes", "programs", "registrations"])
         .collect();
 
     for manifest in manifests().values() {

@@ -10,19 +10,30 @@ use anyhow::{Result, ensure};
 
 use super::root;
 
+const PREVIOUS: &str = "daeb0f99";
+
 /// Builds the release before this one, and returns its program.
 pub fn previous_release() -> Result<PathBuf> {
-    earlier_release("8333ee83")
+    earlier_release(PREVIOUS)
+}
+
+/// Builds only `catena-store` of that release, which takes much less time.
+pub fn previous_store() -> Result<PathBuf> {
+    build(PREVIOUS, "catena-store")
 }
 
 /// Builds a commit, and returns its program.
 pub fn earlier_release(commit: &str) -> Result<PathBuf> {
+    build(commit, "catena")
+}
+
+fn build(commit: &str, program: &str) -> Result<PathBuf> {
     // Concurrent tests would build in the same directory.
     static BUILDING: Mutex<()> = Mutex::new(());
     let _building = BUILDING.lock();
 
     let built = Command::new(root().join("tests/upgrade/build-release"))
-        .arg(commit)
+        .args([commit, program])
         .stderr(Stdio::inherit())
         .output()?;
     ensure!(built.status.success(), "cannot build {commit}");

@@ -100,6 +100,22 @@ pub fn etcd_benchmark() -> Result<PathBuf, MissingProgram> {
     Ok(dir.join("benchmark"))
 }
 
+/// Returns the program in `tests/peers/instances`, building it if necessary.
+pub fn go_instances() -> Result<Tool, MissingProgram> {
+    let built = pin(&peers_dir()).and_then(|pin| {
+        install_once("instances", &pin, |dir| {
+            let mut go = Command::new("go");
+            go.current_dir(peers_dir())
+                .args(["build", "-trimpath", "-o"])
+                .arg(dir)
+                .arg("./instances");
+            run_install_command(go, "go")
+        })
+    });
+    let dir = built.map_err(|error| MissingProgram::new("etcd's client in Go", error))?;
+    Ok(Tool::new(dir.join("instances")))
+}
+
 /// Returns the program that runs a gRPC service (`service ADDRESS`) or grpc-gateway in front of it
 /// (`gateway ADDRESS SERVICE_ADDRESS`), building it if necessary. `tests/peers/grpc-gateway/echo.proto`
 /// describes the service.

@@ -48,11 +48,13 @@ mod tool;
 pub use cargo::cargo;
 pub use conda::{KUBERNETES_VERSION, helm, kubernetes, seaweedfs, traefik};
 pub use database::{DatabaseKind, DatabaseServer};
-pub use earlier_release::{earlier_release, previous_release};
+pub use earlier_release::{earlier_release, previous_release, previous_store};
 pub use envoy::envoy;
 pub use etcd::{Programs, Release};
 pub use faketime::faketime_library;
-pub use go::{RegistryLibrary, etcd_benchmark, gin_example, go_example, grpc_gateway, grpcurl};
+pub use go::{
+    RegistryLibrary, etcd_benchmark, gin_example, go_example, go_instances, grpc_gateway, grpcurl,
+};
 pub(crate) use install::install_time;
 pub use install::{MissingProgram, install_once, peers_dir, root, run_install_command, target_dir};
 pub use java::maven_project;

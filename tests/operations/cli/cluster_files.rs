@@ -290,6 +290,11 @@ fn directory_of_0_5_0_keeps_its_settings_and_keys() {
     check_directory_of("8333ee83");
 }
 
+#[test]
+fn directory_of_0_6_0_keeps_its_settings_and_keys() {
+    check_directory_of("daeb0f99");
+}
+
 fn check_directory_of(commit: &str) {
     let cluster = Cluster(tempfile::tempdir().unwrap());
     let archive = framework::root().join(format!("tests/upgrade/cluster/{commit}.tar.gz"));

@@ -11,7 +11,7 @@ use crate::{
 
 /// The plans of CI: number of members, and faults that are injected one after another. The longest
 /// runs come first.
-const CI: [(usize, &[&str]); 26] = [
+const CI: [(usize, &[&str]); 27] = [
     (3, &["rollback-each", "rollback-then-failover"]),
     (3, &["heal", "volumes-away"]),
     (3, &["replace", "add-and-remove"]),
@@ -44,6 +44,7 @@ const CI: [(usize, &[&str]); 26] = [
         1,
         &["kill-all", "pause-leader", "defragment", "compact-often"],
     ),
+    (3, &["upgrade"]),
 ];
 
 /// The plans of CI with TLS and authentication.

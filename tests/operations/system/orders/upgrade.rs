@@ -15,8 +15,10 @@ pub(crate) const CASES: &[Case] = &[
     case!(open_orders_of_0_3_0_are_completed),
     case!(open_orders_of_0_4_0_are_completed),
     case!(open_orders_of_0_5_0_are_completed),
+    case!(open_orders_of_0_6_0_are_completed),
     case!(backup_of_0_4_0_is_restored),
     case!(backup_of_0_5_0_is_restored),
+    case!(backup_of_0_6_0_is_restored),
 ];
 
 /// M6
@@ -38,6 +40,12 @@ async fn open_orders_of_0_5_0_are_completed(chain: &mut Chain) -> Result<()> {
 }
 
 /// M6
+async fn open_orders_of_0_6_0_are_completed(chain: &mut Chain) -> Result<()> {
+    install_data(chain, "daeb0f99")?;
+    complete_orders(chain).await
+}
+
+/// M6
 async fn backup_of_0_4_0_is_restored(chain: &mut Chain) -> Result<()> {
     restore_backup(chain, "466cad8e").await
 }
@@ -45,6 +53,11 @@ async fn backup_of_0_4_0_is_restored(chain: &mut Chain) -> Result<()> {
 /// M6
 async fn backup_of_0_5_0_is_restored(chain: &mut Chain) -> Result<()> {
     restore_backup(chain, "8333ee83").await
+}
+
+/// M6
+async fn backup_of_0_6_0_is_restored(chain: &mut Chain) -> Result<()> {
+    restore_backup(chain, "daeb0f99").await
 }
 
 async fn restore_backup(chain: &mut Chain, commit: &str) -> Result<()> {

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use catena_api::etcd::etcdserverpb as pb;
 use framework::{
     Member,
-    programs::{earlier_release, previous_release},
+    programs::{earlier_release, previous_store},
     wait_until,
 };
 
@@ -17,7 +17,7 @@ pub(super) const FAULTS: &[Fault] = &[
     fault!("upgrade", None, upgrade)
         .needs_majority()
         .catena_only()
-        .starts_from(previous_release),
+        .starts_from(previous_store),
     fault!("upgrade-level", None, upgrade_level)
         .needs_majority()
         .catena_only()
