@@ -224,6 +224,7 @@ const DETACHED_TASKS: &[&str] = &[
     // One operation, which must outlive its caller, completes or times out.
     "auth/src/shared_tokens.rs",
     "client/src/queue.rs",
+    "client/src/remote/mod.rs",
     "data/src/cache.rs",
     "data/src/sql/transaction.rs",
     "gateway/src/routing/forward/mirror.rs",

@@ -22,8 +22,12 @@ use std::{future::Future, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bytes::Bytes;
 use catena_api::etcd::etcdserverpb::{kv_client::KvClient, lease_client::LeaseClient};
-use futures_util::stream;
-use tokio::time::Instant;
+use catena_util::task::spawn;
+use futures_util::{StreamExt, stream};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
 use tonic::{Response, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 use tonic_prost::ProstCodec;
 
@@ -43,6 +47,9 @@ use crate::{
 /// The largest message, in bytes. The limit is as high as in etcd's own client, which accepts a
 /// response of any practical size.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
+
+/// How long the stream of an answered renewal may take to end, before it is cancelled.
+const RENEWAL_END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Options of a remote store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -269,15 +276,23 @@ async fn renew_once(
     request: tonic::Request<LeaseKeepAliveRequest>,
     require_leader: bool,
 ) -> Result<Response<LeaseKeepAliveResponse>, Status> {
-    let mut request = request.map(|request| stream::iter([request]));
+    // The stream stays open until the response, because `etcd grpc-proxy` abandons its renewals as
+    // soon as the requests end.
+    let (_keep_open, closed) = oneshot::channel::<()>();
+    let rest = stream::pending().take_until(closed);
+    let mut request = request.map(|request| stream::iter([request]).chain(rest));
     if require_leader {
         call::require_leader(&mut request);
     }
+
     let mut responses = lease(&member).lease_keep_alive(request).await?.into_inner();
-    match responses.message().await? {
-        Some(response) => Ok(Response::new(response)),
-        None => Err(Status::unavailable("stream ended without a response")),
-    }
+    let Some(response) = responses.message().await? else {
+        return Err(Status::unavailable("stream ended without a response"));
+    };
+
+    // Dropping the stream would cancel the call, which the member's metrics count as a failure.
+    spawn(async move { drop(timeout(RENEWAL_END_TIMEOUT, responses.message()).await) });
+    Ok(Response::new(response))
 }
 
 /// Whether a transaction only reads, so that it can be retried like a read.

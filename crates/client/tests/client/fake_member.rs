@@ -253,6 +253,12 @@ impl Lease for Service {
             .await?
             .into_inner();
         (answer.id, answer.ttl) = (renewal.id, 10);
+
+        // Like `etcd grpc-proxy`, this member does not answer once the requests have ended.
+        let next = tokio::time::timeout(std::time::Duration::from_millis(20), renewals.message());
+        if next.await.is_ok() {
+            return Ok(Response::new(futures_util::stream::empty().boxed()));
+        }
         Ok(Response::new(
             futures_util::stream::iter([Ok(answer)]).boxed(),
         ))
