@@ -1,9 +1,10 @@
 //! [`KeepAlive`]: renews a lease until it is lost.
 //!
 //! With a TTL of 60 seconds, for example:
-//! - A renewal is due at most 20 seconds (a third of the TTL) after the last one.
+//! - A renewal is due at most 20 seconds (a third of the TTL) after the last one was sent.
 //! - If there is no response within 10 seconds (a sixth of the TTL), the request is cancelled,
-//!   which makes a remote store use another member, and retried with backoff.
+//!   which makes a remote store use another member, and retried with backoff. One retry is left
+//!   running, in case the store is only slow.
 //! - The lease counts as lost 60 seconds after the last successful renewal *was sent*. From then on
 //!   the store may have deleted the lease's keys.
 //!
@@ -16,11 +17,11 @@ use catena_util::task::spawn;
 use tokio::{
     sync::watch,
     task::JoinHandle,
-    time::{Instant, sleep, sleep_until, timeout_at},
+    time::{Instant, sleep, sleep_until},
 };
 use tracing::{debug, warn};
 
-use crate::{Backoff, Error, Kv, cadence};
+use crate::{Backoff, Error, Kv, cadence, pb::LeaseKeepAliveResponse, slow_store::Hedge};
 
 /// The upper limit of the first pause after a failed renewal. It doubles with each further failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
@@ -67,8 +68,13 @@ impl KeepAlive {
         let ttl = ttl.max(TTL_MIN);
         let until = sent + ttl;
         let (tx, state) = watch::channel(LeaseState::Alive { ttl, until });
+
+        let renewals = Hedge::new(move || {
+            let kv = kv.clone();
+            Box::pin(async move { kv.lease_renew(lease).await })
+        });
         let renewer = Renewer {
-            kv,
+            renewals,
             lease,
             ttl,
             until,
@@ -110,7 +116,7 @@ impl Drop for KeepAlive {
 }
 
 struct Renewer {
-    kv: Arc<dyn Kv>,
+    renewals: Hedge<LeaseKeepAliveResponse>,
     lease: i64,
     ttl: Duration,
     until: Instant,
@@ -122,9 +128,10 @@ impl Renewer {
         let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX.min(self.ttl / 12));
         loop {
             let pause = match self.renew().await {
-                Ok(()) => {
+                Ok(sent) => {
                     backoff.reset();
-                    cadence::pause(self.ttl / 3)
+                    let period = self.ttl / 3;
+                    sleep_until(cadence::pause(period).deadline().min(sent + period))
                 }
                 Err(error) if error.is_lease_not_found() => return self.report_lost(),
                 Err(error) => {
@@ -141,23 +148,24 @@ impl Renewer {
         }
     }
 
-    async fn renew(&mut self) -> Result<(), Error> {
-        let sent = Instant::now();
-        let renewal_deadline = (sent + self.ttl / 6).min(self.until);
-        let response = timeout_at(renewal_deadline, self.kv.lease_renew(self.lease))
-            .await
-            .map_err(|_elapsed| Error::Deadline)??;
+    /// Returns when the successful request was sent.
+    async fn renew(&mut self) -> Result<Instant, Error> {
+        let left = self.until.saturating_duration_since(Instant::now());
+        let limit = self.renewals.timeout(self.ttl / 6).min(left);
+        let renewal = self.renewals.attempt(limit).await;
+
+        let response = renewal.result?;
         let Some(ttl_secs) = u64::try_from(response.ttl).ok().filter(|ttl| *ttl > 0) else {
             return Err(Error::LeaseLost(self.lease));
         };
 
         self.ttl = Duration::from_secs(ttl_secs).max(TTL_MIN);
-        self.until = sent + self.ttl;
+        self.until = renewal.sent + self.ttl;
         self.state.send_replace(LeaseState::Alive {
             ttl: self.ttl,
             until: self.until,
         });
-        Ok(())
+        Ok(renewal.sent)
     }
 
     fn report_lost(&self) {

@@ -37,6 +37,8 @@ mod queue;
 mod remote;
 pub mod request;
 mod session;
+#[doc(hidden)]
+pub mod slow_store;
 pub mod watch;
 
 pub use backoff::Backoff;
