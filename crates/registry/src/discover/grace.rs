@@ -13,7 +13,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use catena_client::{Kv, pb::LeaseTimeToLiveRequest};
+use catena_client::{Kv, pb::LeaseTimeToLiveRequest, slow_store::AdaptiveTimeout};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{
     net::TcpStream,
@@ -70,6 +70,7 @@ enum Phase {
 /// The checks for one service.
 pub(super) struct Grace {
     kv: Arc<dyn Kv>,
+    store_timeout: Arc<AdaptiveTimeout>,
     phase: Phase,
     lease_checks: FuturesUnordered<BoxFuture<'static, Finding>>,
     port_checks: FuturesUnordered<BoxFuture<'static, Finding>>,
@@ -81,6 +82,7 @@ impl Grace {
     pub(super) fn new(kv: Arc<dyn Kv>) -> Self {
         Self {
             kv,
+            store_timeout: Arc::new(AdaptiveTimeout::new(CHECK_TIMEOUT)),
             phase: Phase::Normal,
             lease_checks: FuturesUnordered::new(),
             port_checks: FuturesUnordered::new(),
@@ -162,12 +164,13 @@ impl Grace {
 
     fn check_lease(&self, id: i64, pause: Duration) {
         let kv = self.kv.clone();
+        let store_timeout = self.store_timeout.clone();
         self.lease_checks.push(Box::pin(async move {
             sleep(pause).await;
             let request = LeaseTimeToLiveRequest { id, keys: false };
-            let state = match timeout(CHECK_TIMEOUT, kv.lease_time_to_live(request)).await {
-                Ok(Ok(lease)) => LeaseState::of(lease.ttl, lease.granted_ttl),
-                Ok(Err(_)) | Err(_) => LeaseState::Unknown,
+            let state = match store_timeout.run(kv.lease_time_to_live(request)).await {
+                Ok(lease) => LeaseState::of(lease.ttl, lease.granted_ttl),
+                Err(_) => LeaseState::Unknown,
             };
             Finding::Lease { id, state }
         }));

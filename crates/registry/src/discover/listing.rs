@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use catena_client::{
@@ -10,13 +11,10 @@ use catena_client::{
     pb::{KeyValueView, RangeRequest},
     request,
 };
+use catena_util::task::try_join_all;
+use parking_lot::Mutex;
 
-use super::{
-    ServiceInfo,
-    read_area::read_area,
-    search::Search,
-    service_table::{History, ServiceTable},
-};
+use super::{ServiceInfo, area_reader::visit_area, search::Search, service_table::ServiceTable};
 use crate::{
     Endpoint, Instance, Layout, Result, ServiceName,
     layout::{
@@ -70,6 +68,12 @@ pub struct OtherKey {
     pub carries_weight: bool,
 }
 
+/// A key below a shared prefix that belongs to a service.
+struct ServiceKey {
+    service: ServiceName,
+    is_copy: bool,
+}
+
 /// Reads the services of a namespace from the store.
 pub(crate) struct Lister<'a> {
     pub(crate) kv: &'a dyn Kv,
@@ -79,42 +83,58 @@ pub(crate) struct Lister<'a> {
 impl Lister<'_> {
     /// The services of the layouts with a shared prefix, and the keys there without a valid name.
     pub(crate) async fn prefixed_services(&self) -> Result<(Vec<ServiceInfo>, Vec<UnreadableKey>)> {
+        let areas = try_join_all(Area::LISTED.map(|area| self.service_keys(area))).await?;
+
         let mut found: BTreeMap<ServiceName, usize> = BTreeMap::new();
         let mut unreadable = Vec::new();
-        for area in Area::LISTED {
-            let Some(prefix) = area.services_prefix(self.namespace) else {
-                continue;
-            };
-
-            for kv in self.read(request::get_prefix(prefix.clone())).await? {
-                let key = String::from_utf8_lossy(&kv.key);
-                let rest = key.strip_prefix(&prefix).unwrap_or_default();
-                let is_of_service = match area {
-                    Area::Settings => Ok(key != Prefixes::key(self.namespace)),
-                    // Applications keep other data below `/services/` too.
-                    Area::Plain => foreign::is_registration(Place::Plain, &kv),
-                    _ => Ok(true),
-                };
-                if is_of_service == Ok(false) {
-                    continue;
-                }
-
-                match is_of_service.and_then(|_| layout::service_of(area, rest, &kv.value)) {
-                    // The native layout is read first, so the original is in another namespace.
-                    Ok(name) if !found.contains_key(&name) && layout::is_copy(&kv.value) => {}
-                    Ok(name) => {
-                        *found.entry(name).or_default() += usize::from(area != Area::Settings)
+        for (area, keys) in Area::LISTED.into_iter().zip(areas) {
+            for key in keys {
+                match key {
+                    // The native layout comes first, so the original is in another namespace.
+                    Ok(key) if key.is_copy && !found.contains_key(&key.service) => {}
+                    Ok(key) => {
+                        *found.entry(key.service).or_default() +=
+                            usize::from(area != Area::Settings)
                     }
-                    Err(Unreadable(reason)) => {
-                        let key = key.into_owned();
-                        unreadable.push(UnreadableKey { key, reason });
-                    }
+                    Err(key) => unreadable.push(key),
                 }
             }
         }
 
         let info = |(name, keys)| ServiceInfo { name, keys };
         Ok((found.into_iter().map(info).collect(), unreadable))
+    }
+
+    /// The keys of all services in an area.
+    async fn service_keys(&self, area: Area) -> Result<Vec<Result<ServiceKey, UnreadableKey>>> {
+        let Some(prefix) = area.services_prefix(self.namespace) else {
+            return Ok(Vec::new());
+        };
+
+        let mut keys = Vec::new();
+        let mut add = |kv: &KeyValueView| {
+            let key = String::from_utf8_lossy(&kv.key).into_owned();
+            let rest = key.strip_prefix(&prefix).unwrap_or_default();
+            let is_of_service = match area {
+                Area::Settings => Ok(key != Prefixes::key(self.namespace)),
+                // Applications keep other data below `/services/` too.
+                Area::Plain => foreign::is_registration(Place::Plain, kv),
+                _ => Ok(true),
+            };
+            if is_of_service == Ok(false) {
+                return;
+            }
+
+            let service = is_of_service.and_then(|_| layout::service_of(area, rest, &kv.value));
+            let is_copy = layout::is_copy(&kv.value);
+            keys.push(match service {
+                Ok(service) => Ok(ServiceKey { service, is_copy }),
+                Err(Unreadable(reason)) => Err(UnreadableKey { key, reason }),
+            });
+        };
+
+        visit_area(self.kv, area, request::get_prefix(prefix.clone()), &mut add).await?;
+        Ok(keys)
     }
 
     pub(crate) async fn listing(&self) -> Result<Listing> {
@@ -194,11 +214,10 @@ impl Lister<'_> {
         let mut other_keys = Vec::new();
         for (area, range) in ranges {
             let prefix_bytes = range.key.len();
-            let response = read_area(self.kv, area, range).await?.unwrap_or_default();
-            for kv in response.kvs.iter().map(|kv| kv.view()) {
+            let mut add = |kv: &KeyValueView| {
                 let key = String::from_utf8_lossy(&kv.key).into_owned();
                 let rest = key.get(prefix_bytes..).unwrap_or_default();
-                let entry = layout::decode(area, service, rest, &kv).ok().flatten();
+                let entry = layout::decode(area, service, rest, kv).ok().flatten();
 
                 let is_written_by_catena = own_lease == Some(kv.lease);
                 if is_written_by_catena
@@ -210,7 +229,8 @@ impl Lister<'_> {
                         carries_weight: is_written_by_catena && area == Area::Kratos,
                     });
                 }
-            }
+            };
+            visit_area(self.kv, area, range, &mut add).await?;
         }
 
         Ok(Some(StoredInstance {
@@ -231,17 +251,19 @@ impl Lister<'_> {
 
     /// Reads all keys of a service.
     async fn table(&self, service: &ServiceName) -> Result<ServiceTable> {
-        let mut table = ServiceTable::new(self.namespace, service.clone(), Default::default());
-        table.set_prefixes(&Prefixes::read(self.kv, self.namespace).await?);
+        let prefixes = Prefixes::read(self.kv, self.namespace).await?;
+        let table = ServiceTable::new(self.namespace, service.clone(), &prefixes, Duration::ZERO);
+        let ranges = table.ranges();
+        let table = Mutex::new(table);
 
-        let mut reading = Vec::new();
-        for (area, range) in table.ranges() {
-            let response = read_area(self.kv, area, range).await?;
-            let kvs = response.unwrap_or_default().kvs;
-            reading.push((area, kvs.iter().map(|kv| kv.view()).collect()));
+        let mut reads = Vec::new();
+        for (area, range) in ranges {
+            let table = &table;
+            let mut add = move |kv: &KeyValueView| table.lock().add(area, kv);
+            reads.push(async move { visit_area(self.kv, area, range, &mut add).await });
         }
-        table.load(reading, History::Same, tokio::time::Instant::now());
-        Ok(table)
+        try_join_all(reads).await?;
+        Ok(table.into_inner())
     }
 
     /// Whether all instances of `{name}.rpc` are the copies for go-zero of instances of `{name}`.

@@ -6,7 +6,8 @@
 //!
 //! - `followed_services` knows the tasks, and releases services that nobody uses.
 //! - `service_table` holds the keys and applies reads and events to them. It does no I/O.
-//! - `read_area` reads the keys of one area, and skips an area that the user need not be able to read.
+//! - `area_reader` reads the keys into a table, and compares a table with the store.
+//! - `pages` reads ranges that may hold the data of applications.
 //! - `listing` lists the services in the store, and the keys that cannot be read.
 //! - `search` finds the services outside the shared prefixes; `recent_search` keeps its last result.
 //! - `grace` keeps instances whose leases expire after an outage of the store.
@@ -14,13 +15,14 @@
 //! - `disk_cache` stores the last known instances in a file, which is used only if the store is
 //!   unreachable at start.
 
+mod area_reader;
 mod disk_cache;
 mod followed_services;
 mod grace;
 mod listing;
 mod merge;
 mod overrides;
-mod read_area;
+mod pages;
 mod recent_search;
 mod search;
 mod service_table;

@@ -12,7 +12,7 @@ use catena_client::{
 };
 use tracing::debug;
 
-use super::UnreadableKey;
+use super::{UnreadableKey, pages::Pages};
 use crate::{
     Result, ServiceName,
     layout::{
@@ -21,11 +21,8 @@ use crate::{
     },
 };
 
-/// The number of keys in one response.
-const PAGE_KEYS: i64 = 2000;
-
-/// The most pages. A store that holds mostly other data is not read to its end.
-const PAGES_MAX: usize = 250;
+/// The most keys. A store that holds mostly other data is not read to its end.
+const KEYS_MAX: usize = 500_000;
 
 /// The most values that are read, with one request each: of keys with the usual id of an instance,
 /// and of other keys.
@@ -43,7 +40,7 @@ pub(super) struct Search<'a> {
     pub(super) is_complete: bool,
     kv: &'a dyn Kv,
     prefixes: &'a Prefixes,
-    pages_left: usize,
+    keys_left: usize,
     usual_keys: Budget,
     other_keys: Budget,
 }
@@ -66,7 +63,7 @@ impl<'a> Search<'a> {
             is_complete: true,
             kv,
             prefixes,
-            pages_left: PAGES_MAX,
+            keys_left: KEYS_MAX,
             usual_keys: budget(USUAL_KEYS_MAX),
             other_keys: budget(OTHER_KEYS_MAX),
         };
@@ -90,25 +87,24 @@ impl<'a> Search<'a> {
         search
     }
 
-    async fn scan(&mut self, mut start: Bytes, end: Bytes) -> Result<()> {
-        while self.pages_left > 0 {
-            self.pages_left -= 1;
-            let page = RangeRequest {
-                range_end: end.clone(),
-                keys_only: true,
-                limit: PAGE_KEYS,
-                ..request::get(start)
-            };
-            let page = self.kv.range(page).await?;
+    async fn scan(&mut self, start: Bytes, end: Bytes) -> Result<()> {
+        let range = RangeRequest {
+            range_end: end,
+            keys_only: true,
+            ..request::get(start)
+        };
+        let mut pages = Pages::new(self.kv, range);
 
-            for kv in &page.kvs {
-                if let Ok(key) = str::from_utf8(&kv.key()) {
+        while self.keys_left > 0 {
+            let Some(page) = pages.next().await? else {
+                return Ok(());
+            };
+            self.keys_left = self.keys_left.saturating_sub(page.len());
+
+            for kv in &page {
+                if let Ok(key) = str::from_utf8(&kv.key) {
                     self.examine(key).await?;
                 }
-            }
-            match page.kvs.last() {
-                Some(last) if page.more => start = [&last.key()[..], b"\0"].concat().into(),
-                Some(_) | None => return Ok(()),
             }
         }
 

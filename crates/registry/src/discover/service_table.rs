@@ -6,6 +6,8 @@
 //!
 //! - the store was restored or wiped ([`History::Lost`]);
 //! - its lease has expired after an outage. Such a row is in its grace period; see [`grace`](super::grace).
+//!
+//! Copies of instances, instances of other services and the data of applications are only counted.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,14 +32,20 @@ use crate::{
     layout::{self, Area, Entry, Prefixes, StoredOverride, Unreadable},
 };
 
+/// The most unreadable keys that are kept. The data of an application can look like such keys.
+const UNREADABLE_MAX: usize = 1000;
+
 /// The keys of a service by area, and the state published from them.
 #[derive(Debug)]
 pub(super) struct ServiceTable {
-    namespace: String,
     service: ServiceName,
     prefixes: BTreeMap<Area, String>,
     retention: Duration,
     rows: BTreeMap<RowKey, Row>,
+    /// The keys whose values no layout can decode.
+    unreadable: BTreeMap<RowKey, Unreadable>,
+    /// The number of keys that the store has, including those without a row.
+    key_counts: BTreeMap<Area, i64>,
     /// The leases that are not known to be renewed since an outage. Their rows get a grace period.
     pub(super) overdue_leases: BTreeSet<i64>,
     /// The instances as last published. Unchanged ones keep their `Arc`.
@@ -63,9 +71,6 @@ enum RowContent {
     Entry(Box<Entry>),
     Override(Box<StoredOverride>),
     Settings(Box<ServiceSettings>),
-    /// A copy of an entry in the native layout, an entry of a service with a longer name, or other data.
-    Ignored,
-    Unreadable(Unreadable),
 }
 
 /// How a read of the store relates to the previous one.
@@ -78,22 +83,23 @@ pub(super) enum History {
 }
 
 impl ServiceTable {
-    pub(super) fn new(namespace: &str, service: ServiceName, retention: Duration) -> Self {
+    pub(super) fn new(
+        namespace: &str,
+        service: ServiceName,
+        added: &Prefixes,
+        retention: Duration,
+    ) -> Self {
         Self {
-            namespace: namespace.to_owned(),
-            prefixes: Area::of_service(namespace, &service, &Prefixes::default()),
+            prefixes: Area::of_service(namespace, &service, added),
             overdue_leases: BTreeSet::new(),
             service,
             retention,
             rows: BTreeMap::new(),
+            unreadable: BTreeMap::new(),
+            key_counts: BTreeMap::new(),
             published: Arc::new([]),
             settings: Arc::default(),
         }
-    }
-
-    /// Changes the areas. The next operation must be [`load`](Self::load).
-    pub(super) fn set_prefixes(&mut self, added: &Prefixes) {
-        self.prefixes = Area::of_service(&self.namespace, &self.service, added);
     }
 
     /// The prefix of the area's keys. [`Area::Settings`] has one key, which is returned whole.
@@ -110,19 +116,18 @@ impl ServiceTable {
         self.prefixes.iter().map(range).collect()
     }
 
-    /// Replaces the table by a complete read of the store.
-    pub(super) fn load(
-        &mut self,
-        reading: Vec<(Area, Vec<KeyValueView>)>,
-        history: History,
-        now: Instant,
-    ) {
-        let before = std::mem::take(&mut self.rows);
-        for (area, kvs) in reading {
-            for kv in kvs {
-                self.put(area, kv);
-            }
-        }
+    /// Adds a key that a read has found.
+    pub(super) fn add(&mut self, area: Area, kv: &KeyValueView) {
+        *self.key_counts.entry(area).or_default() += 1;
+        self.put(area, kv);
+    }
+
+    /// Replaces the areas and the keys by those of a complete read of the store.
+    pub(super) fn load(&mut self, reading: Self, history: History, now: Instant) {
+        let before = std::mem::replace(&mut self.rows, reading.rows);
+        self.prefixes = reading.prefixes;
+        self.unreadable = reading.unreadable;
+        self.key_counts = reading.key_counts;
 
         for (key, mut row) in before {
             if history == History::Same && self.overdue_leases.contains(&row.lease) {
@@ -132,7 +137,7 @@ impl ServiceTable {
                 History::Lost => row.retained_until.or(Some(now + self.retention)),
                 History::Same => row.retained_until,
             };
-            if retained_until.is_some() && row.is_readable() {
+            if retained_until.is_some() && !self.unreadable.contains_key(&key) {
                 row.retained_until = retained_until;
                 self.rows.entry(key).or_insert(row);
             }
@@ -150,8 +155,10 @@ impl ServiceTable {
         let Some(kv) = event.kv() else { return };
         let kv = kv.view();
         match event.kind() {
-            EventType::Put => self.put(area, kv),
+            EventType::Put if kv.version == 1 => self.add(area, &kv),
+            EventType::Put => self.put(area, &kv),
             EventType::Delete => {
+                *self.key_counts.entry(area).or_default() -= 1;
                 if let Some(row_key) = self.row_key(area, &kv.key) {
                     self.delete(&row_key);
                 }
@@ -160,6 +167,7 @@ impl ServiceTable {
     }
 
     fn delete(&mut self, key: &RowKey) {
+        self.unreadable.remove(key);
         let is_in_grace = self.rows.get_mut(key).is_some_and(|row| {
             self.overdue_leases.contains(&row.lease) && row.begin_grace(Instant::now())
         });
@@ -245,33 +253,34 @@ impl ServiceTable {
         self.rows.values().any(retained)
     }
 
-    /// The number of values that no layout can decode.
+    /// The number of values that no layout can decode, up to [`UNREADABLE_MAX`].
     pub(super) fn skipped(&self) -> usize {
-        self.rows.values().filter(|row| !row.is_readable()).count()
+        self.unreadable.len()
     }
 
     /// The keys whose values no layout can decode, with the reasons.
     pub(super) fn unreadable(&self) -> impl Iterator<Item = (String, String)> {
-        self.rows.iter().filter_map(|((area, rest), row)| {
-            let RowContent::Unreadable(Unreadable(reason)) = &row.content else {
-                return None;
-            };
+        self.unreadable.iter().map(|((area, rest), reason)| {
             let key = format!("{}{}", self.prefix(*area), String::from_utf8_lossy(rest));
-            Some((key, reason.clone()))
+            (key, reason.0.clone())
         })
     }
 
-    /// Whether `kvs` are exactly the area's keys, at the same revisions.
-    pub(super) fn matches(&self, area: Area, kvs: &[KeyValueView]) -> bool {
-        let rows = self.rows.iter();
-        let rows = rows.filter(|((row_area, _), _)| *row_area == area);
-        let live = rows.filter(|(_, row)| row.retained_until.is_none()).count();
-        let known = |kv: &KeyValueView| {
-            let row_key = self.row_key(area, &kv.key);
-            let row = row_key.and_then(|row_key| self.rows.get(&row_key));
-            row.is_some_and(|row| row.retained_until.is_none() && row.revision == kv.mod_revision)
-        };
-        live == kvs.len() && kvs.iter().all(known)
+    /// The number of all keys that the store has in an area.
+    pub(super) fn key_count(&self, area: Area) -> i64 {
+        self.key_counts.get(&area).copied().unwrap_or_default()
+    }
+
+    /// The whole keys of an area's rows, each with its revision. Retained rows are left out.
+    pub(super) fn key_revisions(&self, area: Area) -> BTreeMap<Bytes, i64> {
+        let prefix = self.prefix(area).as_bytes();
+        let mut revisions = BTreeMap::new();
+        for ((row_area, rest), row) in &self.rows {
+            if *row_area == area && row.retained_until.is_none() {
+                revisions.insert([prefix, rest].concat().into(), row.revision);
+            }
+        }
+        revisions
     }
 
     /// The instances, sorted by id. Unchanged instances keep their `Arc`; if none changed, so does
@@ -282,10 +291,7 @@ impl ServiceTable {
                 entry,
                 retained: row.retained_until.is_some(),
             }),
-            RowContent::Override(_)
-            | RowContent::Settings(_)
-            | RowContent::Ignored
-            | RowContent::Unreadable(_) => None,
+            RowContent::Override(_) | RowContent::Settings(_) => None,
         });
 
         let mut merged = merge(candidates.collect());
@@ -354,10 +360,7 @@ impl ServiceTable {
     pub(super) fn settings(&mut self) -> Arc<ServiceSettings> {
         let found = self.rows.values().find_map(|row| match &row.content {
             RowContent::Settings(settings) => Some(&**settings),
-            RowContent::Entry(_)
-            | RowContent::Override(_)
-            | RowContent::Ignored
-            | RowContent::Unreadable(_) => None,
+            RowContent::Entry(_) | RowContent::Override(_) => None,
         });
         let settings = found.cloned().unwrap_or_default();
         if *self.settings != settings {
@@ -366,43 +369,54 @@ impl ServiceTable {
         self.settings.clone()
     }
 
-    fn put(&mut self, area: Area, kv: KeyValueView) {
+    fn put(&mut self, area: Area, kv: &KeyValueView) {
         let Some(row_key) = self.row_key(area, &kv.key) else {
             return;
         };
-        let row = Row {
-            content: self.read(&row_key, &kv),
-            lease: kv.lease,
-            is_in_grace: false,
-            revision: kv.mod_revision,
-            retained_until: None,
-        };
-        self.rows.insert(row_key, row);
-    }
+        self.rows.remove(&row_key);
+        self.unreadable.remove(&row_key);
 
-    fn read(&self, (area, rest): &RowKey, kv: &KeyValueView) -> RowContent {
-        let value = &kv.value;
-        let rest = std::str::from_utf8(rest).unwrap_or_default();
-        let content = match area {
-            Area::Overrides | Area::ShortNameOverrides => serde_json::from_slice(value)
-                .map(RowContent::Override)
-                .map_err(Unreadable::from),
-            Area::Settings => serde_json::from_slice(value)
-                .map(RowContent::Settings)
-                .map_err(Unreadable::from),
-            Area::Native | Area::Kratos | Area::Root | Area::Plain | Area::Added(_) => {
-                layout::decode(*area, &self.service, rest, kv).map(|entry| match entry {
-                    Some(entry) => RowContent::Entry(Box::new(entry)),
-                    None => RowContent::Ignored,
-                })
+        match self.read(&row_key, kv) {
+            Ok(Some(content)) => {
+                let row = Row {
+                    content,
+                    lease: kv.lease,
+                    is_in_grace: false,
+                    revision: kv.mod_revision,
+                    retained_until: None,
+                };
+                self.rows.insert(row_key, row);
             }
-        };
-        content.unwrap_or_else(RowContent::Unreadable)
+            Err(reason) if self.unreadable.len() < UNREADABLE_MAX => {
+                self.unreadable.insert(row_key, reason);
+            }
+            Ok(None) | Err(_) => {}
+        }
     }
 
-    fn row_key(&self, area: Area, key: &Bytes) -> Option<RowKey> {
+    /// Returns `None` for a key that says nothing about this service.
+    fn read(
+        &self,
+        (area, rest): &RowKey,
+        kv: &KeyValueView,
+    ) -> Result<Option<RowContent>, Unreadable> {
+        let rest = std::str::from_utf8(rest).unwrap_or_default();
+        Ok(match area {
+            Area::Overrides | Area::ShortNameOverrides => {
+                Some(RowContent::Override(serde_json::from_slice(&kv.value)?))
+            }
+            Area::Settings => Some(RowContent::Settings(serde_json::from_slice(&kv.value)?)),
+            Area::Native | Area::Kratos | Area::Root | Area::Plain | Area::Added(_) => {
+                let entry = layout::decode(*area, &self.service, rest, kv)?;
+                entry.map(|entry| RowContent::Entry(Box::new(entry)))
+            }
+        })
+    }
+
+    fn row_key(&self, area: Area, key: &[u8]) -> Option<RowKey> {
         let rest = key.strip_prefix(self.prefix(area).as_bytes())?;
-        Some((area, key.slice_ref(rest)))
+        // A slice would keep the whole response in memory.
+        Some((area, Bytes::copy_from_slice(rest)))
     }
 }
 
@@ -422,10 +436,6 @@ impl Row {
         }
         self.is_in_grace
     }
-
-    fn is_readable(&self) -> bool {
-        !matches!(self.content, RowContent::Unreadable(_))
-    }
 }
 
 #[cfg(test)]
@@ -436,7 +446,16 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     fn table() -> ServiceTable {
-        ServiceTable::new("default", ServiceName::new("user").unwrap(), 5 * MINUTE)
+        let service = ServiceName::new("user").unwrap();
+        ServiceTable::new("default", service, &Prefixes::default(), 5 * MINUTE)
+    }
+
+    fn table_with(areas: Vec<(Area, Vec<KeyValueView>)>) -> ServiceTable {
+        let mut table = table();
+        for (area, kvs) in areas {
+            kvs.iter().for_each(|kv| table.add(area, kv));
+        }
+        table
     }
 
     fn kv(key: &str, value: &str, revision: i64) -> KeyValueView {
@@ -453,7 +472,7 @@ mod tests {
     }
 
     fn load(table: &mut ServiceTable, kvs: Vec<KeyValueView>, history: History, now: Instant) {
-        table.load(vec![(Area::Plain, kvs)], history, now);
+        table.load(table_with(vec![(Area::Plain, kvs)]), history, now);
     }
 
     fn ids(table: &mut ServiceTable) -> Vec<String> {
@@ -656,7 +675,7 @@ mod tests {
             ),
         ];
 
-        table.load(reading, History::Same, Instant::now());
+        table.load(table_with(reading), History::Same, Instant::now());
         assert_eq!(table.instances()[0].weight, 7);
         assert_eq!(table.settings().lb.as_deref(), Some("rr"));
 
@@ -673,14 +692,31 @@ mod tests {
     async fn comparison_covers_keys_and_revisions() {
         let mut table = table();
         let two = vec![plain("1", "h:1", 2), plain("2", "nonsense", 3)];
-        load(&mut table, two.clone(), History::Same, Instant::now());
-        assert!(table.matches(Area::Plain, &two));
-        assert!(!table.matches(Area::Plain, &two[..1]));
-        assert!(!table.matches(Area::Plain, &[]));
-        let other = vec![plain("1", "h:1", 2), plain("2", "nonsense", 4)];
-        assert!(!table.matches(Area::Plain, &other));
+        load(&mut table, two, History::Same, Instant::now());
+        let expected = BTreeMap::from([("/services/user/1".into(), 2)]);
+        assert_eq!(table.key_revisions(Area::Plain), expected);
+        assert_eq!(table.key_count(Area::Plain), 2);
+
         // Retained rows are not compared with the store.
         load(&mut table, Vec::new(), History::Lost, Instant::now());
-        assert!(table.matches(Area::Plain, &[]));
+        assert!(table.key_revisions(Area::Plain).is_empty());
+        assert_eq!(table.key_count(Area::Plain), 0);
+    }
+
+    #[test]
+    fn application_data_is_counted_but_not_kept() {
+        let mut table = table();
+        for number in 0..3000 {
+            table.add(Area::Root, &kv(&format!("user/{number}/name"), "Ann", 2));
+            table.add(Area::Plain, &plain(&number.to_string(), "Ann", 2));
+        }
+        assert_eq!(table.key_count(Area::Root), 3000);
+        assert!(table.rows.is_empty());
+        assert_eq!(table.skipped(), UNREADABLE_MAX);
+
+        let instance = plain("a", "h:1", 3);
+        table.add(Area::Plain, &instance);
+        assert_eq!(ids(&mut table), ["a"]);
+        assert!(instance.key.is_unique(), "the table shares the response");
     }
 }

@@ -37,10 +37,11 @@ use std::{
 use catena_client::{
     Backoff, Error, Kv, WatchResponse,
     follow::{WatchItem, watch_items},
-    pb::{KeyValueView, RangeRequest, WatchCreateRequest},
+    pb::{ResponseHeader, WatchCreateRequest},
     request,
+    slow_store::AdaptiveTimeout,
 };
-use catena_util::task::try_join_all;
+use catena_util::task::{join_all, try_join_all};
 use futures_util::{
     StreamExt,
     stream::{BoxStream, SelectAll},
@@ -49,15 +50,15 @@ use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until},
 };
 use tonic::Code;
 use tracing::{debug, info, warn};
 
 use super::{
     DiskCache, Snapshot,
+    area_reader::{AreaReader, AreaState, Reading},
     grace::Grace,
-    read_area::read_area,
     service_table::{History, ServiceTable},
 };
 use crate::{
@@ -66,16 +67,8 @@ use crate::{
     store::{STORE_BACKOFF, StoreStatus, recovered},
 };
 
-/// Timeout for reading all areas, and for opening a watch.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Timeout of the first attempt to read all areas at start. It is shorter because callers wait for
-/// this attempt.
-const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// An attempt to read all areas that times out doubles the timeout of the next one, up to this
-/// value: enough for a large service over a slow link.
-const READ_TIMEOUT_MAX: Duration = Duration::from_secs(30);
+/// The first timeout of a request. It is short because callers wait for the first attempt to read.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A batch of events ends when no further event has arrived for this time.
 const BATCH_QUIET: Duration = Duration::from_millis(10);
@@ -121,6 +114,7 @@ pub(crate) struct ServiceWatch {
     /// The areas that the user may not read. They are not watched.
     denied: BTreeSet<Area>,
     synced: bool,
+    timeout: AdaptiveTimeout,
     backoff: Backoff,
     rng: SmallRng,
 }
@@ -157,7 +151,7 @@ impl ServiceWatch {
             kv,
             namespace: namespace.to_owned(),
             prefixes_revision: 0,
-            table: ServiceTable::new(namespace, service.clone(), retention),
+            table: ServiceTable::new(namespace, service.clone(), &Prefixes::default(), retention),
             service,
             views: Arc::new(views),
             recoveries,
@@ -167,6 +161,7 @@ impl ServiceWatch {
             seen_revisions: BTreeMap::new(),
             denied: BTreeSet::new(),
             synced: false,
+            timeout: AdaptiveTimeout::new(REQUEST_TIMEOUT),
             backoff: STORE_BACKOFF,
             rng: SmallRng::from_os_rng(),
         };
@@ -189,16 +184,10 @@ impl ServiceWatch {
 
     /// Reads all areas, and retries until that succeeds.
     async fn read_until_done(&mut self, history: History) {
-        let mut within = if self.synced {
-            REQUEST_TIMEOUT
-        } else {
-            FIRST_READ_TIMEOUT
-        };
-
         loop {
-            match self.read_current(within).await {
-                Ok(snapshot) => {
-                    let lost = self.cluster_id != 0 && self.was_replaced(&snapshot);
+            match self.read_current().await {
+                Ok(reading) => {
+                    let lost = self.cluster_id != 0 && self.was_replaced(&reading.header);
                     let history = if lost { History::Lost } else { history };
                     if history == History::Lost {
                         warn!(
@@ -207,7 +196,7 @@ impl ServiceWatch {
                         );
                     }
 
-                    if !snapshot.denied.is_subset(&self.denied) {
+                    if !reading.denied.is_subset(&self.denied) {
                         info!(
                             service = %self.service,
                             "no permission to read instances of go-zero and grpc naming, using \
@@ -215,12 +204,12 @@ impl ServiceWatch {
                         );
                     }
 
-                    self.denied = snapshot.denied;
-                    self.cluster_id = snapshot.cluster_id;
-                    let areas = snapshot.areas.iter();
-                    self.seen_revisions =
-                        areas.map(|(area, _)| (*area, snapshot.revision)).collect();
-                    self.table.load(snapshot.areas, history, Instant::now());
+                    self.denied = reading.denied;
+                    self.cluster_id = reading.header.cluster_id;
+                    let revision = reading.header.revision;
+                    let areas = reading.table.ranges().into_iter();
+                    self.seen_revisions = areas.map(|(area, _)| (area, revision)).collect();
+                    self.table.load(reading.table, history, Instant::now());
                     self.synced = true;
                     self.backoff.reset();
                     return self.publish();
@@ -230,9 +219,6 @@ impl ServiceWatch {
                 Err(error) => {
                     let service = &self.service;
                     debug!(%service, %error, "cannot read the service's keys, retrying");
-                    if error == Error::Deadline {
-                        within = (2 * within).min(READ_TIMEOUT_MAX);
-                    }
                     self.pause().await;
                 }
             }
@@ -240,17 +226,29 @@ impl ServiceWatch {
     }
 
     /// Reads the prefixes, and then all areas.
-    async fn read_current(&mut self, within: Duration) -> Result<AreaSnapshot, Error> {
-        let prefixes = timeout(within, Prefixes::read(&*self.kv, &self.namespace)).await;
-        let prefixes = prefixes.unwrap_or(Err(Error::Deadline))?;
-        self.table.set_prefixes(&prefixes);
+    async fn read_current(&mut self) -> Result<Reading, Error> {
+        let prefixes = self.read_prefixes().await?;
         self.prefixes_revision = prefixes.revision;
 
-        self.read_areas(self.table.ranges(), within).await
+        let service = self.service.clone();
+        let empty = ServiceTable::new(&self.namespace, service, &prefixes, Duration::ZERO);
+        self.reader().read(empty).await
+    }
+
+    async fn read_prefixes(&self) -> Result<Prefixes, Error> {
+        let read = Prefixes::read(&*self.kv, &self.namespace);
+        self.timeout.step(read).await
+    }
+
+    fn reader(&self) -> AreaReader<'_> {
+        AreaReader {
+            kv: &*self.kv,
+            timeout: &self.timeout,
+        }
     }
 
     /// Whether the store was replaced, or restored with a higher revision, since the previous read.
-    fn was_replaced(&self, current: &AreaSnapshot) -> bool {
+    fn was_replaced(&self, current: &ResponseHeader) -> bool {
         current.cluster_id != self.cluster_id
             || current.revision - self.seen_revision() >= REVISION_BUMP_MIN
     }
@@ -261,6 +259,14 @@ impl ServiceWatch {
         revisions.max().unwrap_or_default()
     }
 
+    /// Returns the pause before the next attempt.
+    fn prepare_retry(&mut self) -> Duration {
+        if !self.store_status.borrow().up {
+            self.timeout.reset();
+        }
+        self.backoff.pause(&mut self.rng)
+    }
+
     /// Waits before a retry. A recovery of the store ends the wait.
     async fn pause(&mut self) {
         if self.synced {
@@ -269,7 +275,7 @@ impl ServiceWatch {
         } else {
             self.publish_cached();
         }
-        let pause = self.backoff.pause(&mut self.rng);
+        let pause = self.prepare_retry();
         tokio::select! {
             () = sleep(pause) => {}
             () = recovered(&mut self.store_status, &mut self.recoveries) => {}
@@ -314,58 +320,58 @@ impl ServiceWatch {
             let publish_at = batch.map_or_else(far_future, |batch| batch.due_at());
             let expiry = self.table.next_expiry().unwrap_or_else(far_future);
             tokio::select! {
-                            next = watches.next() => match next {
-                                Some((area, WatchItem::Response(response))) => {
-                                    self.backoff.reset();
-                                    if self.apply(area, &response) {
-                                        let now = Instant::now();
-                                        batch = Some(batch.unwrap_or(EventBatch::new(now)).extend(now));
-                                    }
-                                }
-                                Some((_, WatchItem::Resumed)) => compare_at = Instant::now(),
-                                Some((_, WatchItem::Ended(error))) => return match error {
-                                    error if error.is_compacted() => WatchEnd::Reread(History::Same),
-                                    Error::OtherCluster { .. } => WatchEnd::Reread(History::Lost),
-                                    error => WatchEnd::Reopen(error),
-                                },
-                                None => return WatchEnd::Reopen(Error::Closed),
-                            },
-                            finding = self.grace.get_mut().next() => {
-                                if self.grace.get_mut().apply(&mut self.table, finding) {
-                                    batch.get_or_insert(EventBatch::new(Instant::now()));
-                                }
-                            }
-            () = sleep_until(publish_at) => {
-                                batch = None;
-                                self.publish();
-                            }
-                            changed = self.store_status.changed() => {
-                                if changed.is_err() {
-                                    // The registry is closing and will cancel this task.
-                                    return std::future::pending().await;
-                                }
-                                let store_status = *self.store_status.borrow_and_update();
-                                self.publish();
-                                if store_status.recoveries != self.recoveries || self.has_other_prefixes() {
-                                    self.recoveries = store_status.recoveries;
-                                    compare_at = Instant::now();
-                                }
-                            }
-                            () = sleep_until(compare_at) => compare_at = match self.compare().await {
-                                Comparison::Same => {
-                                    // The store may have recovered while the watches were opened.
-                                    self.publish();
-                                    self.next_comparison()
-                                }
-                                Comparison::Reread(history) => return WatchEnd::Reread(history),
-                                Comparison::Unknown => Instant::now() + self.backoff.pause(&mut self.rng),
-                            },
-                            () = sleep_until(expiry) => {
-                                if self.table.expire(Instant::now()) {
-                                    self.publish();
-                                }
-                            }
+                next = watches.next() => match next {
+                    Some((area, WatchItem::Response(response))) => {
+                        self.backoff.reset();
+                        if self.apply(area, &response) {
+                            let now = Instant::now();
+                            batch = Some(batch.unwrap_or(EventBatch::new(now)).extend(now));
                         }
+                    }
+                    Some((_, WatchItem::Resumed)) => compare_at = Instant::now(),
+                    Some((_, WatchItem::Ended(error))) => return match error {
+                        error if error.is_compacted() => WatchEnd::Reread(History::Same),
+                        Error::OtherCluster { .. } => WatchEnd::Reread(History::Lost),
+                        error => WatchEnd::Reopen(error),
+                    },
+                    None => return WatchEnd::Reopen(Error::Closed),
+                },
+                finding = self.grace.get_mut().next() => {
+                    if self.grace.get_mut().apply(&mut self.table, finding) {
+                        batch.get_or_insert(EventBatch::new(Instant::now()));
+                    }
+                }
+                () = sleep_until(publish_at) => {
+                    batch = None;
+                    self.publish();
+                }
+                changed = self.store_status.changed() => {
+                    if changed.is_err() {
+                        // The registry is closing and will cancel this task.
+                        return std::future::pending().await;
+                    }
+                    let store_status = *self.store_status.borrow_and_update();
+                    self.publish();
+                    if store_status.recoveries != self.recoveries || self.has_other_prefixes() {
+                        self.recoveries = store_status.recoveries;
+                        compare_at = Instant::now();
+                    }
+                }
+                () = sleep_until(compare_at) => compare_at = match self.compare().await {
+                    Comparison::Same => {
+                        // The store may have recovered while the watches were opened.
+                        self.publish();
+                        self.next_comparison()
+                    }
+                    Comparison::Reread(history) => return WatchEnd::Reread(history),
+                    Comparison::Unknown => Instant::now() + self.prepare_retry(),
+                },
+                () = sleep_until(expiry) => {
+                    if self.table.expire(Instant::now()) {
+                        self.publish();
+                    }
+                }
+            }
         }
     }
 
@@ -383,14 +389,19 @@ impl ServiceWatch {
 
     /// Checks whether the store's history is still the one that this task has followed.
     async fn compare(&self) -> Comparison {
-        let mut ranges = self.table.ranges();
-        for (area, range) in &mut ranges {
-            range.keys_only = true;
-            range.revision = self.seen_revisions.get(area).copied().unwrap_or_default();
+        let reader = self.reader();
+        let mut areas = Vec::new();
+        let mut comparisons = Vec::new();
+        for (area, mut range) in self.table.ranges() {
+            range.revision = self.seen_revisions.get(&area).copied().unwrap_or_default();
+            areas.push(area);
+            comparisons.push(reader.compare(&self.table, area, range, self.cluster_id));
         }
 
-        let past = match self.read_areas(ranges, REQUEST_TIMEOUT).await {
-            Ok(past) => past,
+        // The first error in the order of the areas decides, however the responses arrive.
+        let states: Result<Vec<_>, _> = join_all(comparisons).await.into_iter().collect();
+        let states = match states {
+            Ok(states) => states,
             Err(error) if error.is_future_revision() => return Comparison::Reread(History::Lost),
             Err(error) if error.is_compacted() => return Comparison::Reread(History::Same),
             Err(error) => {
@@ -399,13 +410,14 @@ impl ServiceWatch {
                 return Comparison::Unknown;
             }
         };
+        self.timeout.finish();
 
-        if past.denied != self.denied {
-            return Comparison::Reread(History::Same);
+        for (area, state) in areas.iter().zip(&states) {
+            if self.denied.contains(area) != (*state == AreaState::Denied) {
+                return Comparison::Reread(History::Same);
+            }
         }
-
-        let matches = |(area, kvs): &(Area, Vec<KeyValueView>)| self.table.matches(*area, kvs);
-        if past.cluster_id == self.cluster_id && past.areas.iter().all(matches) {
+        if !states.contains(&AreaState::Different) {
             return self.compare_prefixes().await;
         }
 
@@ -422,16 +434,16 @@ impl ServiceWatch {
         if !self.has_other_prefixes() {
             return Comparison::Same;
         }
-        match timeout(REQUEST_TIMEOUT, Prefixes::read(&*self.kv, &self.namespace)).await {
-            Ok(Ok(stored)) if stored.revision == self.prefixes_revision => Comparison::Same,
-            Ok(Ok(_changed)) => Comparison::Reread(History::Same),
-            Ok(Err(_)) | Err(_) => Comparison::Unknown,
+        match self.read_prefixes().await {
+            Ok(stored) if stored.revision == self.prefixes_revision => Comparison::Same,
+            Ok(_changed) => Comparison::Reread(History::Same),
+            Err(_) => Comparison::Unknown,
         }
     }
 
     /// Opens watches that continue after the last seen revisions.
     async fn open_watches(&self) -> Result<Watches, Error> {
-        let mut watches = Watches::new();
+        let mut opening = Vec::new();
         for (area, range) in self.table.ranges() {
             if self.denied.contains(&area) {
                 continue;
@@ -444,62 +456,12 @@ impl ServiceWatch {
                 range_end: range.range_end,
                 ..request::watch(range.key)
             });
-            let watcher = timeout(REQUEST_TIMEOUT, watch)
-                .await
-                .unwrap_or(Err(Error::Deadline))?;
-            let items = watch_items(watcher);
-            watches.push(items.map(move |item| (area, item)).boxed());
-        }
-        Ok(watches)
-    }
-
-    /// Reads one range in each area. Ranges without a revision are all read at the revision of the
-    /// first response.
-    ///
-    /// This is not one transaction, because etcd before 3.5.5 crashes when a client cancels a
-    /// read-only transaction.
-    async fn read_areas(
-        &self,
-        mut ranges: Vec<(Area, RangeRequest)>,
-        within: Duration,
-    ) -> Result<AreaSnapshot, Error> {
-        let areas = Vec::from_iter(ranges.iter().map(|(area, _)| *area));
-        let (_, first) = ranges.remove(0);
-        let read = async {
-            let first = self.kv.range(first).await?;
-            let revision = first.header.unwrap_or_default().revision;
-            let others = ranges.into_iter().map(|(area, mut range)| {
-                if range.revision == 0 {
-                    range.revision = revision;
-                }
-                read_area(&*self.kv, area, range)
+            opening.push(async move {
+                let items = watch_items(self.timeout.step(watch).await?);
+                Ok::<_, Error>(items.map(move |item| (area, item)).boxed())
             });
-            Ok((first, try_join_all(others).await?))
-        };
-
-        let read = timeout(within, read).await;
-        let (first, others) = read.unwrap_or(Err(Error::Deadline))?;
-        let header = first.header.unwrap_or_default();
-
-        let mut snapshot = AreaSnapshot {
-            revision: header.revision,
-            cluster_id: header.cluster_id,
-            denied: BTreeSet::new(),
-            areas: Vec::new(),
-        };
-        for (area, response) in areas
-            .into_iter()
-            .zip([Some(first)].into_iter().chain(others))
-        {
-            if response.is_none() {
-                snapshot.denied.insert(area);
-            }
-            let kvs = response.unwrap_or_default().kvs;
-            snapshot
-                .areas
-                .push((area, kvs.iter().map(|kv| kv.view()).collect()));
         }
-        Ok(snapshot)
+        Ok(Watches::from_iter(try_join_all(opening).await?))
     }
 
     /// Publishes the table's current state.
@@ -568,14 +530,6 @@ impl ServiceWatch {
     fn next_comparison(&mut self) -> Instant {
         Instant::now() + COMPARE_INTERVAL.mul_f64(self.rng.random_range(0.75..1.25))
     }
-}
-
-/// The result of reading all areas.
-struct AreaSnapshot {
-    revision: i64,
-    cluster_id: u64,
-    denied: BTreeSet<Area>,
-    areas: Vec<(Area, Vec<KeyValueView>)>,
 }
 
 /// Why the processing of events ended.

@@ -10,14 +10,12 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use catena_client::{
     KeepAlive, Kv,
-    pb::{PutRequest, RangeRequest, TxnRequest},
+    pb::{PutRequest, TxnRequest},
     request::{self, Operation},
+    slow_store::{AdaptiveTimeout, grant_once, new_lease_id},
 };
 use rand::{SeedableRng, rngs::SmallRng};
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
 
@@ -26,7 +24,7 @@ use crate::{Result, store::STORE_BACKOFF};
 /// The TTL of a slot's lease. The number of a crashed consumer is free again after this time.
 const TTL_SECS: i64 = 15;
 
-/// Timeout of one request to the store.
+/// The first timeout of a request to the store.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A consumer's slot. It is claimed again whenever it is lost, until this value is dropped.
@@ -71,7 +69,9 @@ pub(crate) fn claim(
         prefix,
         consumer,
         number: tx,
-        lease: 0,
+        lease: new_lease_id(),
+        is_granted: false,
+        timeout: AdaptiveTimeout::new(REQUEST_TIMEOUT),
     };
     (slot, task.run(stop))
 }
@@ -101,7 +101,10 @@ struct SlotTask {
     prefix: String,
     consumer: String,
     number: watch::Sender<Option<u32>>,
+    /// All attempts use this lease, until it is lost.
     lease: i64,
+    is_granted: bool,
+    timeout: AdaptiveTimeout,
 }
 
 impl SlotTask {
@@ -110,8 +113,8 @@ impl SlotTask {
             never = self.keep_slot() => match never {},
             () = stop.cancelled() => {}
         }
-        if self.lease != 0 {
-            let revoked = with_timeout(self.kv.lease_revoke(self.lease)).await;
+        if self.is_granted {
+            let revoked = self.timeout.step(self.kv.lease_revoke(self.lease)).await;
             debug!(?revoked, "client slot released");
         }
     }
@@ -121,16 +124,22 @@ impl SlotTask {
         let mut backoff = STORE_BACKOFF;
         loop {
             match self.try_claim().await {
-                Ok(Some((keep_alive, number))) => {
+                Ok(Some(number)) => {
                     backoff.reset();
+                    self.timeout.finish();
                     self.number.send_replace(Some(number));
+
+                    let ttl = Duration::from_secs(TTL_SECS.unsigned_abs());
+                    let keep_alive = KeepAlive::start(self.kv.clone(), self.lease, ttl);
                     let lost = keep_alive.lost().await;
                     debug!(%lost, "client slot lost, claiming another one");
-                    self.lease = 0;
+                    self.lease = new_lease_id();
+                    self.is_granted = false;
                     self.number.send_replace(None);
                 }
                 // Another consumer claimed the number first.
                 Ok(None) => {}
+                Err(error) if error.is_lease_not_found() => self.is_granted = false,
                 Err(error) => debug!(%error, "cannot claim a client slot, retrying"),
             }
             sleep(backoff.pause(&mut rng)).await;
@@ -139,12 +148,22 @@ impl SlotTask {
 
     /// Claims the lowest free number. Returns `None` if another consumer claims it at the same
     /// time.
-    async fn try_claim(&mut self) -> catena_client::Result<Option<(KeepAlive, u32)>> {
-        let keys = RangeRequest {
-            keys_only: true,
-            ..request::get_prefix(self.prefix.clone())
-        };
-        let response = with_timeout(self.kv.range(keys)).await?;
+    async fn try_claim(&mut self) -> catena_client::Result<Option<u32>> {
+        let slots = request::get_prefix(self.prefix.clone());
+        let response = self.timeout.step(self.kv.range(slots)).await?;
+
+        if !self.is_granted {
+            let grant = grant_once(&*self.kv, self.lease, TTL_SECS);
+            self.timeout.step(grant).await?;
+            self.is_granted = true;
+        }
+
+        // A write that has timed out may have claimed a number.
+        let own = response.kvs.iter().find(|kv| kv.view().lease == self.lease);
+        if let Some(number) = own.and_then(|kv| number(&self.prefix, &kv.key())) {
+            return Ok(Some(number));
+        }
+
         let kvs = response.kvs.iter();
         let taken: BTreeSet<u32> = kvs
             .filter_map(|kv| number(&self.prefix, &kv.key()))
@@ -152,11 +171,6 @@ impl SlotTask {
         let Some(free) = (0..u32::MAX).find(|number| !taken.contains(number)) else {
             return Ok(None);
         };
-
-        if self.lease == 0 {
-            let grant = self.kv.lease_grant(request::grant(TTL_SECS));
-            self.lease = with_timeout(grant).await?.id;
-        }
 
         let key = format!("{}{free}", self.prefix);
         let put = PutRequest {
@@ -169,29 +183,7 @@ impl SlotTask {
             failure: Vec::new(),
         };
 
-        match with_timeout(self.kv.txn(write)).await {
-            Ok(response) if response.succeeded => {
-                let ttl = Duration::from_secs(TTL_SECS.unsigned_abs());
-                Ok(Some((
-                    KeepAlive::start(self.kv.clone(), self.lease, ttl),
-                    free,
-                )))
-            }
-            Ok(_taken) => Ok(None),
-            Err(error) => {
-                // The key may have been written. Without renewals, it expires with its lease.
-                self.lease = 0;
-                Err(error)
-            }
-        }
+        let written = self.timeout.step(self.kv.txn(write)).await?;
+        Ok(written.succeeded.then_some(free))
     }
-}
-
-/// Limits one request to [`REQUEST_TIMEOUT`].
-async fn with_timeout<T>(
-    call: impl Future<Output = catena_client::Result<T>>,
-) -> catena_client::Result<T> {
-    timeout(REQUEST_TIMEOUT, call)
-        .await
-        .unwrap_or(Err(catena_client::Error::Deadline))
 }

@@ -13,11 +13,11 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use catena_client::{Error, Kv, cadence, pb::ResponseHeader, request};
+use catena_client::{Error, Kv, cadence, pb::ResponseHeader, request, slow_store::Hedge};
 use rand::{SeedableRng, rngs::SmallRng};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 use tonic::Code;
 use tracing::{info, warn};
@@ -28,12 +28,16 @@ use super::STORE_BACKOFF;
 /// registration, and a small load even from a thousand processes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A read without a response within this time has failed. The next read goes to another member.
+/// A read without a response within this time has failed, unless the store is known to be slow. The
+/// next read goes to another member.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The store counts as unreachable, or as refusing reads, after this time without a successful
 /// read: longer than a leader election.
 const DOWN_AFTER: Duration = Duration::from_secs(3);
+
+/// If a slow answer arrives within this time after the previous one, there was no outage in between.
+const SLOW_GAP_MAX: Duration = Duration::from_secs(10);
 
 /// What the process knows about the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +48,7 @@ pub(crate) struct StoreStatus {
     /// because the user has no permission.
     pub(crate) readable: bool,
     /// The number of times that the store has recovered from an outage, was restored or was
-    /// replaced. A single failed read counts as an outage here.
+    /// replaced. A single failed read counts as an outage here, unless the store was only slow.
     pub(crate) recoveries: u64,
     /// The revision of the last change of the added prefixes.
     pub(crate) prefixes_revision: i64,
@@ -141,9 +145,22 @@ pub(crate) async fn monitor(kv: Arc<dyn Kv>, key: Bytes, status: watch::Sender<S
     let mut rng = SmallRng::from_os_rng();
     let mut monitor = Monitor::new(Instant::now());
     let mut backoff = STORE_BACKOFF;
+    let mut reads = Hedge::new(move || {
+        let kv = kv.clone();
+        let read = request::get(key.clone());
+        Box::pin(async move { kv.range(read).await })
+    });
+
     loop {
-        let read = timeout(PROBE_TIMEOUT, kv.range(request::get(key.clone())));
-        let response = read.await.unwrap_or(Err(Error::Deadline));
+        let read = reads.attempt(reads.timeout(PROBE_TIMEOUT)).await;
+        let response = read.result;
+
+        // A slow answer explains the timeouts before it. Verifying all keys would only add load.
+        let is_slow = response.is_ok() && read.took > PROBE_TIMEOUT;
+        if is_slow && monitor.read_at.elapsed() < SLOW_GAP_MAX {
+            monitor.is_failing = false;
+        }
+
         if let Ok(response) = &response {
             let stored = response.kvs.first();
             monitor.status.prefixes_revision = stored.map_or(0, |kv| kv.view().mod_revision);

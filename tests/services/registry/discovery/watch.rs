@@ -24,6 +24,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(rewritten_equal_value_causes_no_update),
     case!(one_transaction_is_one_change),
     case!(service_with_a_longer_name_is_not_included),
+    case!(instances_are_found_among_application_data),
     case!(namespaces_are_separate),
     case!(watchers_of_one_registry_share_instances),
     case!(slow_watcher_sees_the_latest_state),
@@ -154,6 +155,21 @@ async fn service_with_a_longer_name_is_not_included(fixture: &Fixture) -> Result
     );
     ensure!(registry.instances(&longer).await?.instances.len() == 1);
     Ok(())
+}
+
+async fn instances_are_found_among_application_data(fixture: &Fixture) -> Result<()> {
+    let service = &fixture.service;
+    for number in 0..150 {
+        fixture
+            .put(&format!("{service}/items/{number}/name"), "tea")
+            .await?;
+    }
+    fixture.put(&format!("{service}/node-1"), "h:1").await?;
+
+    let mut watcher = fixture.watch().await?;
+    check_ids(&next(&mut watcher).await?, &["node-1"])?;
+    fixture.put(&format!("{service}/node-2"), "h:2").await?;
+    check_ids(&next(&mut watcher).await?, &["node-1", "node-2"])
 }
 
 async fn namespaces_are_separate(fixture: &Fixture) -> Result<()> {

@@ -4,16 +4,17 @@
 use std::future::ready;
 
 use catena_client::{
-    follow::{WatchItem, watch_items},
+    follow::WatchItem,
     pb::{KeyValueView, RangeRequest, WatchCreateRequest},
     request,
 };
-use futures_util::{StreamExt, stream::BoxStream};
+use catena_util::task::try_join_all;
+use futures_util::{StreamExt, TryFutureExt, stream::BoxStream};
 use tonic::Code;
 use tracing::warn;
 
 use super::{
-    keys::{Failure, KeyWatches, with_timeout},
+    keys::{Failure, KeyWatches},
     task::RegistrationTask,
 };
 use crate::{
@@ -29,8 +30,11 @@ const KEYS_MAX: i64 = 2000;
 struct Observation {
     /// 0 until the first read.
     revision: i64,
-    watches: KeyWatches,
+    watches: Vec<(WatchCreateRequest, KeyFilter)>,
 }
+
+/// Whether a change of a key is relevant.
+type KeyFilter = fn(&KeyValueView) -> bool;
 
 impl RegistrationTask {
     /// Updates `self.copies` from the store. Returns watches that report when to do so again.
@@ -39,7 +43,7 @@ impl RegistrationTask {
         // Without the native key, a drained instance would vanish from the operator's list.
         let layouts = &self.options.layouts;
         if layouts.len() == 1 || !layouts.contains(&Layout::Native) {
-            return Ok(observation.watches);
+            return Ok(KeyWatches::new());
         }
 
         let namespace = &self.store.namespace;
@@ -57,7 +61,13 @@ impl RegistrationTask {
             let namesakes = Namesakes::new(namespace, service, own_label);
             self.copies.is_withdrawn = self.is_name_taken(&namesakes, &mut observation).await?;
         }
-        Ok(observation.watches)
+
+        let mut opening = Vec::new();
+        for (request, is_relevant) in observation.watches {
+            let watch = self.open_watch(request);
+            opening.push(watch.map_ok(move |items| only_relevant(items, is_relevant)));
+        }
+        Ok(KeyWatches::from_iter(try_join_all(opening).await?))
     }
 
     async fn is_name_taken(
@@ -90,17 +100,17 @@ impl RegistrationTask {
             "another service has this name, so the built-in one leaves the layouts of other frameworks"
         );
         let marker = request::put(namesakes.marker.clone(), other.key.clone());
-        match with_timeout(self.store.kv.put(marker)).await {
+        match self.timeout.step(self.store.kv.put(marker)).await {
             Err(error) if error.code() != Code::PermissionDenied => Err(error.into()),
             Ok(_) | Err(_) => Ok(true),
         }
     }
 
-    /// Reads a range, and watches it for the keys that are relevant.
+    /// Reads a range, and prepares a watch for the keys that are relevant.
     async fn follow(
         &self,
         range: RangeRequest,
-        is_relevant: fn(&KeyValueView) -> bool,
+        is_relevant: KeyFilter,
         observation: &mut Observation,
     ) -> Result<Vec<KeyValueView>, Failure> {
         let Some(kvs) = self.read(range.clone(), observation).await? else {
@@ -112,8 +122,7 @@ impl RegistrationTask {
             start_revision: observation.revision + 1,
             ..request::watch(range.key)
         };
-        let items = watch_items(with_timeout(self.store.kv.watch(watch)).await?);
-        observation.watches.push(only_relevant(items, is_relevant));
+        observation.watches.push((watch, is_relevant));
         Ok(kvs)
     }
 
@@ -128,7 +137,7 @@ impl RegistrationTask {
             limit: KEYS_MAX,
             ..range
         };
-        let response = match with_timeout(self.store.kv.range(range)).await {
+        let response = match self.timeout.step(self.store.kv.range(range)).await {
             Err(error) if error.code() == Code::PermissionDenied => return Ok(None),
             response => response?,
         };
@@ -142,7 +151,7 @@ impl RegistrationTask {
 
 fn only_relevant(
     items: BoxStream<'static, WatchItem>,
-    is_relevant: fn(&KeyValueView) -> bool,
+    is_relevant: KeyFilter,
 ) -> BoxStream<'static, WatchItem> {
     let relevant = items.filter(move |item| {
         let WatchItem::Response(response) = item else {

@@ -1,7 +1,5 @@
 //! Reads, writes and watches the registration's keys.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use catena_client::{
     Error as StoreError,
@@ -14,7 +12,6 @@ use futures_util::{
     StreamExt,
     stream::{BoxStream, SelectAll},
 };
-use tokio::time::timeout;
 use tonic::Code;
 
 use super::task::RegistrationTask;
@@ -22,10 +19,6 @@ use crate::{
     Error, Result,
     register::desired_keys::{ConflictingKey, DesiredKeys, KeyState, ObservedKeys},
 };
-
-/// Timeout of one request to the store. A member that hangs must not delay a registration for
-/// longer than the longest retry pause.
-const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The most attempts of a write while other clients change the keys between read and write. After
 /// that the task pauses and retries.
@@ -75,7 +68,8 @@ impl RegistrationTask {
         let mut watches = self.observe_copies().await?;
 
         let desired = self.desired_keys(lease);
-        let mut response = with_timeout(self.store.kv.txn(desired.create_txn())).await?;
+        let create = desired.create_txn();
+        let mut response = self.timeout.step(self.store.kv.txn(create)).await?;
         let mut changed = response.succeeded;
         for _ in 0..WRITE_ATTEMPTS_MAX {
             if response.succeeded {
@@ -94,12 +88,8 @@ impl RegistrationTask {
                 KeyState::Conflict(_) | KeyState::OutOfSync => {}
             }
 
-            response = with_timeout(
-                self.store
-                    .kv
-                    .txn(desired.replace_txn(&observed, &self.own_leases)),
-            )
-            .await?;
+            let replace = desired.replace_txn(&observed, &self.own_leases);
+            response = self.timeout.step(self.store.kv.txn(replace)).await?;
             changed = response.succeeded;
         }
 
@@ -115,6 +105,7 @@ impl RegistrationTask {
 
         let revision = response.header.unwrap_or_default().revision;
         watches.extend(self.watch_keys(&desired, revision + 1).await?);
+        self.timeout.finish();
         Ok(WriteResult {
             revision,
             changed,
@@ -127,16 +118,20 @@ impl RegistrationTask {
         desired: &DesiredKeys,
         from: i64,
     ) -> Result<KeyWatches, Failure> {
-        let mut watches = KeyWatches::new();
-        for key in desired.keys() {
-            let watch = WatchCreateRequest {
-                start_revision: from,
-                ..request::watch(key.clone())
-            };
-            let watcher = with_timeout(self.store.kv.watch(watch)).await?;
-            watches.push(watch_items(watcher));
-        }
-        Ok(watches)
+        let watch = |key: &Bytes| WatchCreateRequest {
+            start_revision: from,
+            ..request::watch(key.clone())
+        };
+        let opening = Vec::from_iter(desired.keys().map(|key| self.open_watch(watch(key))));
+        Ok(KeyWatches::from_iter(try_join_all(opening).await?))
+    }
+
+    pub(super) async fn open_watch(
+        &self,
+        request: WatchCreateRequest,
+    ) -> catena_client::Result<BoxStream<'static, WatchItem>> {
+        let watcher = self.timeout.step(self.store.kv.watch(request)).await?;
+        Ok(watch_items(watcher))
     }
 
     pub(super) fn desired_keys(&self, lease: i64) -> DesiredKeys {
@@ -158,7 +153,10 @@ impl RegistrationTask {
         desired: &DesiredKeys,
     ) -> catena_client::Result<ObservedKeys> {
         let read = |key: &Bytes| self.store.kv.range(request::get(key.clone()));
-        let responses = with_timeout(try_join_all(desired.keys().map(read))).await?;
+        let responses = self
+            .timeout
+            .step(try_join_all(desired.keys().map(read)))
+            .await?;
         let first = |response: &RangeResponse| response.kvs.first().map(|kv| kv.view());
         Ok(responses.iter().map(first).collect())
     }
@@ -167,7 +165,7 @@ impl RegistrationTask {
     /// register have failed, the keys are still attached to an earlier lease.
     pub(super) async fn revoke_leases(&mut self) -> Result<()> {
         let leases = std::mem::take(&mut self.own_leases);
-        let revoke = |lease: i64| with_timeout(self.store.kv.lease_revoke(lease));
+        let revoke = |lease: i64| self.timeout.step(self.store.kv.lease_revoke(lease));
         for revoked in join_all(leases.into_iter().map(revoke)).await {
             match revoked {
                 Err(error) if !error.is_lease_not_found() => return Err(error.into()),
@@ -176,15 +174,6 @@ impl RegistrationTask {
         }
         Ok(())
     }
-}
-
-/// Limits one request to [`STEP_TIMEOUT`].
-pub(super) async fn with_timeout<T>(
-    call: impl Future<Output = catena_client::Result<T>>,
-) -> catena_client::Result<T> {
-    timeout(STEP_TIMEOUT, call)
-        .await
-        .unwrap_or(Err(StoreError::Deadline))
 }
 
 /// The next item of the watches. Never completes if there are none.

@@ -7,8 +7,8 @@
 //! watch, a recovered store and a changed instance all trigger the same `check`. It reads the lease
 //! and the keys, writes what differs, and starts new watches at the revision of that read.
 //!
-//! Commands of the owner are handled after the current attempt or check. `STEP_TIMEOUT` limits each
-//! request to the store.
+//! Commands of the owner are handled after the current attempt or check. Each request to the store
+//! has a timeout, which grows while the store is slow.
 //!
 //! - `task`: the loops, and the commands of the owner.
 //! - `keys`: reads, writes and watches the registration's keys.

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catena_client::{
-    Backoff, Error as StoreError, KeepAlive, follow::WatchItem, pb::LeaseTimeToLiveRequest, request,
+    Backoff, Error as StoreError, KeepAlive,
+    follow::WatchItem,
+    pb::LeaseTimeToLiveRequest,
+    slow_store::{AdaptiveTimeout, grant_once, new_lease_id},
 };
 use rand::{SeedableRng, rngs::SmallRng};
 use tokio::{
@@ -15,7 +18,7 @@ use tracing::debug;
 
 use super::{
     context::{StoreContext, count},
-    keys::{Failure, KeyWatches, next_item, with_timeout},
+    keys::{Failure, KeyWatches, next_item},
 };
 use crate::{
     Instance, Layout, RegisterOptions, RegistrationState, Result,
@@ -26,6 +29,10 @@ use crate::{
     },
     store::{STORE_BACKOFF, recovered, return_jitter},
 };
+
+/// The first timeout of a request to the store. A member that hangs must not delay a registration for
+/// longer than the longest retry pause.
+const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a key that another process holds is checked, if no event reports a change.
 const CONFLICT_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,6 +60,8 @@ pub(crate) struct RegistrationTask {
     pub(super) own_leases: Vec<i64>,
     /// The lease to which the keys are attached: the last one whose write succeeded.
     pub(super) lease_with_keys: Option<i64>,
+    /// The lease for the next attempt to register. A failed attempt may have granted it already.
+    next_lease: i64,
     /// Keys under addresses that the instance no longer has, to be deleted.
     pub(super) old_address_keys: Vec<Bytes>,
     /// Whether the instance has ever been registered.
@@ -60,6 +69,7 @@ pub(crate) struct RegistrationTask {
     pub(super) may_take_over: bool,
     /// The number of store recoveries that the task has handled.
     recoveries: u64,
+    pub(super) timeout: AdaptiveTimeout,
     backoff: Backoff,
     rng: SmallRng,
 }
@@ -115,8 +125,10 @@ impl RegistrationTask {
             state,
             own_leases: Vec::new(),
             lease_with_keys: None,
+            next_lease: new_lease_id(),
             old_address_keys: Vec::new(),
             was_registered: false,
+            timeout: AdaptiveTimeout::new(STEP_TIMEOUT),
             backoff: STORE_BACKOFF,
             rng: SmallRng::from_os_rng(),
         };
@@ -173,7 +185,7 @@ impl RegistrationTask {
                 Err(failure) => {
                     attempt += 1;
                     self.report_failure(since, attempt, failure);
-                    self.backoff.pause(&mut self.rng)
+                    self.prepare_retry()
                 }
             };
 
@@ -191,6 +203,14 @@ impl RegistrationTask {
                 }
             }
         }
+    }
+
+    /// Returns the pause before the next attempt.
+    fn prepare_retry(&mut self) -> Duration {
+        if !self.store.status.borrow().up {
+            self.timeout.reset();
+        }
+        self.backoff.pause(&mut self.rng)
     }
 
     /// Waits until a time, for a command, or for the store to recover.
@@ -235,36 +255,48 @@ impl RegistrationTask {
 
     /// Grants a lease, writes the keys and watches them.
     async fn try_register(&mut self) -> Result<ActiveLease, Failure> {
-        let ttl = i64::try_from(self.options.ttl.as_secs().max(1)).unwrap_or(i64::MAX);
-        let granted = with_timeout(self.store.kv.lease_grant(request::grant(ttl))).await?;
-        let lease = granted.id;
-
-        if self.own_leases.len() == OWN_LEASES_MAX {
-            let has_keys = self.own_leases.first() == self.lease_with_keys.as_ref();
-            self.own_leases.remove(usize::from(has_keys));
-        }
-        self.own_leases.push(lease);
+        let lease = self.next_lease;
+        let keep_alive = self.grant(lease).await?;
 
         let written = match self.write_keys(lease).await {
             Ok(written) => written,
+            // The keys may have been written, so the next attempt continues with this lease.
+            Err(Failure::Store(error)) if error.is_transient() => return Err(error.into()),
             Err(failure) => {
-                // Do not wait for this lease to expire: it has no keys, or keys whose write may
-                // still be in progress.
-                if let Err(error) = with_timeout(self.store.kv.lease_revoke(lease)).await {
+                keep_alive.stop();
+                self.next_lease = new_lease_id();
+                if let Err(error) = self.timeout.step(self.store.kv.lease_revoke(lease)).await {
                     debug!(lease, %error, "cannot revoke the lease of a failed attempt");
                 }
                 return Err(failure);
             }
         };
 
-        let secs = u64::try_from(granted.ttl).unwrap_or(0).max(1);
-        let keep_alive = KeepAlive::start(self.store.kv.clone(), lease, Duration::from_secs(secs));
+        self.next_lease = new_lease_id();
         self.report_registered(lease, written.revision);
         Ok(ActiveLease {
             lease,
             keep_alive,
             watches: Some(written.watches),
         })
+    }
+
+    /// Grants a lease and starts its renewals. On a slow store, the remaining steps of an attempt can
+    /// take longer than the TTL.
+    async fn grant(&mut self, lease: i64) -> Result<KeepAlive, Failure> {
+        let kv = self.store.kv.clone();
+        let requested = i64::try_from(self.options.ttl.as_secs().max(1)).unwrap_or(i64::MAX);
+        let grant = grant_once(&*kv, lease, requested);
+        let ttl = Duration::from_secs(self.timeout.step(grant).await?.unsigned_abs());
+
+        if !self.own_leases.contains(&lease) {
+            if self.own_leases.len() == OWN_LEASES_MAX {
+                let has_keys = self.own_leases.first() == self.lease_with_keys.as_ref();
+                self.own_leases.remove(usize::from(has_keys));
+            }
+            self.own_leases.push(lease);
+        }
+        Ok(KeepAlive::start(kv, lease, ttl))
     }
 
     /// Keeps the keys in place until the lease or the instance id is lost.
@@ -319,7 +351,7 @@ impl RegistrationTask {
                             }
                             Err(Failure::Store(error)) => {
                                 debug!(%error, "cannot check the registered keys, retrying");
-                                let pause = self.backoff.pause(&mut self.rng);
+                                let pause = self.prepare_retry();
                                 next_check = Some(Instant::now() + pause);
                             }
                             Err(Failure::LeaseLost) => {
@@ -349,7 +381,10 @@ impl RegistrationTask {
             id: active.lease,
             keys: false,
         };
-        let lease = with_timeout(self.store.kv.lease_time_to_live(request)).await?;
+        let lease = self
+            .timeout
+            .step(self.store.kv.lease_time_to_live(request))
+            .await?;
         // A TTL of 0 means that the lease has less than a second left.
         if lease.ttl < 0 {
             return Err(Failure::LeaseLost);
@@ -377,7 +412,8 @@ impl RegistrationTask {
         count(&self.store.counters.losses);
         self.may_take_over = false;
         active.keep_alive.stop();
-        if let Err(error) = with_timeout(self.store.kv.lease_revoke(active.lease)).await {
+        let revoke = self.store.kv.lease_revoke(active.lease);
+        if let Err(error) = self.timeout.step(revoke).await {
             debug!(%error, "cannot revoke a lease, it will expire");
         }
         self.wait_for_id(conflict).await

@@ -17,7 +17,7 @@ use catena_client::{
     Error, Kv, Result, WatchResponse, Watcher,
     pb::{
         CompactionRequest, CompactionResponse, Compare, DeleteRangeRequest, DeleteRangeResponse,
-        Event, EventType, KeyValue, KeyValueView, LeaseGrantRequest, LeaseGrantResponse,
+        Event, EventType, KeyValueView, LeaseGrantRequest, LeaseGrantResponse,
         LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse, LeaseTimeToLiveRequest,
         LeaseTimeToLiveResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
         ResponseHeader, ResponseOp, TxnRequest, TxnResponse, WatchCreateRequest,
@@ -45,7 +45,13 @@ pub(super) enum Availability {
     WithoutTxns,
     /// It responds, but a read of several keys takes [`SLOW_READ`].
     Slow,
+    /// It executes requests at once, but each answer takes [`DELAY`].
+    Delayed,
+    /// Only the answers to transactions take [`DELAY`].
+    DelayedTxns,
 }
+
+const DELAY: Duration = Duration::from_millis(2500);
 
 /// Longer than the first timeout of discovery.
 const SLOW_READ: Duration = Duration::from_secs(3);
@@ -64,9 +70,17 @@ struct Content {
     revision_bump: i64,
     leases: BTreeMap<i64, Lease>,
     granted: i64,
+    reads: Vec<Read>,
     /// The times of lease grant requests, and of responses to range requests.
     grants: Vec<Instant>,
     responses: Vec<Instant>,
+}
+
+/// A range request that the store has served.
+#[derive(Debug)]
+pub(super) struct Read {
+    pub(super) request: RangeRequest,
+    pub(super) response: RangeResponse,
 }
 
 /// The store.
@@ -123,7 +137,8 @@ impl Content {
 
     fn put(&mut self, put: PutRequest) {
         let revision = self.revision() + 1;
-        let previous = self.at(0).remove(&put.key);
+        let previous = self.history.iter().rfind(|(key, _)| *key == put.key);
+        let previous = previous.and_then(|(_, kv)| kv.clone());
         let kv = KeyValueView {
             key: put.key.clone(),
             value: put.value,
@@ -146,12 +161,21 @@ impl Content {
     fn range(&self, request: &RangeRequest) -> RangeResponse {
         let live = self.at(request.revision).into_values();
         let found = live.filter(|kv| covers(&request.key, &request.range_end, &kv.key));
-        let kvs: Vec<KeyValue> = found.map(|kv| kv.encode()).collect();
+        let mut found = Vec::from_iter(found);
+        let count = i64::try_from(found.len()).expect("tests make few writes");
+
+        let more = request.limit != 0 && request.limit < count;
+        if more {
+            found.truncate(usize::try_from(request.limit).expect("limits are positive"));
+        }
+        if request.keys_only {
+            found.iter_mut().for_each(|kv| kv.value.clear());
+        }
         RangeResponse {
             header: self.header(),
-            count: i64::try_from(kvs.len()).expect("tests make few writes"),
-            kvs,
-            ..RangeResponse::default()
+            count,
+            more,
+            kvs: found.iter().map(KeyValueView::encode).collect(),
         }
     }
 
@@ -259,6 +283,26 @@ impl FakeStore {
         content.responses.iter().copied().find(|at| *at >= moment)
     }
 
+    /// The number of leases that were ever granted.
+    pub(super) fn granted(&self) -> i64 {
+        self.content.lock().granted
+    }
+
+    /// The reads since the last call.
+    pub(super) fn take_reads(&self) -> Vec<Read> {
+        std::mem::take(&mut self.content.lock().reads)
+    }
+
+    /// Changes the history, as if all writes of `key` had been writes of `other`.
+    pub(super) fn rewrite_history(&self, key: &str, other: &'static str) {
+        for (written, kv) in &mut self.content.lock().history {
+            if let Some(kv) = kv.as_mut().filter(|kv| kv.key == key) {
+                *written = other.into();
+                kv.key = other.into();
+            }
+        }
+    }
+
     /// All existing keys.
     pub(super) fn keys(&self) -> Vec<Bytes> {
         self.content.lock().at(0).into_keys().collect()
@@ -267,9 +311,9 @@ impl FakeStore {
     async fn call<T>(&self, call: impl FnOnce(&mut Content) -> T) -> Result<T> {
         let availability = *self.availability.borrow();
         match availability {
-            Availability::Up | Availability::WithoutTxns | Availability::Slow => {}
             Availability::Refused => return Err(Error::Unreachable("refused".to_owned())),
             Availability::Hanging => std::future::pending().await,
+            _ => {}
         }
         let response = {
             let mut content = self.content.lock();
@@ -277,6 +321,10 @@ impl FakeStore {
             call(&mut content)
         };
         self.written.send_replace(());
+
+        if availability == Availability::Delayed {
+            sleep(DELAY).await;
+        }
         Ok(response)
     }
 }
@@ -353,8 +401,13 @@ impl Kv for FakeKv {
         self.0
             .call(|content| {
                 content.responses.push(Instant::now());
-                let checked = content.check_revision(request.revision);
-                checked.map(|()| content.range(&request))
+                content.check_revision(request.revision)?;
+                let response = content.range(&request);
+                content.reads.push(Read {
+                    request,
+                    response: response.clone(),
+                });
+                Ok(response)
             })
             .await?
     }
@@ -377,7 +430,8 @@ impl Kv for FakeKv {
             return Err(Error::Unreachable("refused".to_owned()));
         }
 
-        self.0
+        let response = self
+            .0
             .call(|content| {
                 let succeeded = request.compare.iter().all(|compare| content.holds(compare));
                 let ops = match succeeded {
@@ -390,7 +444,12 @@ impl Kv for FakeKv {
                     header: content.header(),
                 }
             })
-            .await
+            .await;
+
+        if *self.0.availability.borrow() == Availability::DelayedTxns {
+            sleep(DELAY).await;
+        }
+        response
     }
 
     async fn compact(&self, _request: CompactionRequest) -> Result<CompactionResponse> {
@@ -402,18 +461,26 @@ impl Kv for FakeKv {
         self.0.content.lock().grants.push(Instant::now());
         self.0
             .call(|content| {
+                if content.leases.contains_key(&request.id) {
+                    return Err(errors::LEASE_EXISTS.into());
+                }
+
                 content.granted += 1;
-                let (id, ttl) = (content.granted, request.ttl);
+                let id = match request.id {
+                    0 => content.granted,
+                    chosen => chosen,
+                };
+                let ttl = request.ttl;
                 let until = Instant::now() + Duration::from_secs(ttl.unsigned_abs());
                 content.leases.insert(id, Lease { ttl, until });
-                LeaseGrantResponse {
+                Ok(LeaseGrantResponse {
                     header: content.header(),
                     id,
                     ttl,
                     ..LeaseGrantResponse::default()
-                }
+                })
             })
-            .await
+            .await?
     }
 
     async fn lease_revoke(&self, lease: i64) -> Result<LeaseRevokeResponse> {

@@ -1,6 +1,8 @@
 //! Registrations against a store in memory, in paused time.
 
+mod application_data;
 mod copies;
 pub(crate) mod fake_store;
 mod outage;
+mod slow_store;
 mod start;
