@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use catena_app::{App, Kv};
-use catena_client::{Error, Result, pb::RangeRequest, request};
+use catena_client::{Error, Result, pb::RangeRequest, request, slow_store::AdaptiveTimeout};
 use catena_mesh::{Keys, Token};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
@@ -32,7 +32,8 @@ impl Tokens {
 
     pub(crate) async fn is_valid(&self, token: &Token) -> Result<bool> {
         let key = token.key(&self.keys);
-        match self.read(request::get(key.clone())).await {
+        let read = timeout(READ_TIMEOUT, self.read(request::get(key.clone())));
+        match read.await.unwrap_or(Err(Error::Deadline)) {
             Ok(found) => {
                 let (mut copy, is_valid) = (self.copy.lock(), !found.is_empty());
                 copy.remove(key.as_bytes());
@@ -46,8 +47,10 @@ impl Tokens {
 
     /// Never returns.
     pub(crate) async fn keep_copied(&self) {
+        let read_timeout = AdaptiveTimeout::new(READ_TIMEOUT);
         loop {
-            if let Ok(all) = self.read(request::get_prefix(self.keys.tokens())).await {
+            let read = self.read(request::get_prefix(self.keys.tokens()));
+            if let Ok(all) = read_timeout.run(read).await {
                 *self.copy.lock() = all;
             }
             sleep(COPY_INTERVAL).await;
@@ -55,8 +58,7 @@ impl Tokens {
     }
 
     async fn read(&self, range: RangeRequest) -> Result<BTreeSet<Vec<u8>>> {
-        let found = timeout(READ_TIMEOUT, self.kv.range(range)).await;
-        let found = found.unwrap_or(Err(Error::Deadline))?.kvs;
+        let found = self.kv.range(range).await?.kvs;
         Ok(found.iter().map(|it| it.key().to_vec()).collect())
     }
 }

@@ -13,9 +13,15 @@ use std::time::Duration;
 use axum::extract::Request;
 use catena_auth::AuthMiddleware;
 use catena_middleware::{RequestContext, Result};
+use catena_util::task::spawn;
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
 use http::{HeaderValue, header::AUTHORIZATION};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::SharedKey;
 use crate::App;
@@ -29,11 +35,15 @@ const READ_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a request waits for the store. It then continues with the last secret, or without one.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A read of the secret, for which several requests can wait.
+type Read = Shared<BoxFuture<'static, ()>>;
+
 /// The part of one built-in service.
 pub(crate) struct Visitors {
     key: SharedKey,
     is_gateway: bool,
     last_read: Mutex<Instant>,
+    read: Mutex<Option<Read>>,
 }
 
 impl Visitors {
@@ -43,6 +53,7 @@ impl Visitors {
             key: SharedKey::new(app, name, "authorization", "public routes"),
             is_gateway,
             last_read: Mutex::new(Instant::now()),
+            read: Mutex::default(),
         }
     }
 
@@ -57,7 +68,7 @@ impl Visitors {
             return;
         }
         if self.key.known().is_none() || self.start_read() {
-            let _last_key_stays = timeout(READ_TIMEOUT, self.key.value()).await;
+            let _last_key_stays = timeout(READ_TIMEOUT, self.read()).await;
         }
         if let Some(key) = self.key.known()
             && let Ok(value) =
@@ -65,6 +76,19 @@ impl Visitors {
         {
             pass_on(value);
         }
+    }
+
+    /// Starts a read, unless one is running. It outlives the request, so it also ends on a slow store.
+    fn read(&self) -> Read {
+        let mut read = self.read.lock();
+        read.take_if(|read| read.clone().now_or_never().is_some());
+
+        let start = || {
+            let key = self.key.clone();
+            let task = spawn(async move { drop(key.value().await) });
+            AbortOnDropHandle::new(task).map(drop).boxed().shared()
+        };
+        read.get_or_insert_with(start).clone()
     }
 
     /// Whether the next read is due. Only one of several requests gets `true`.

@@ -198,15 +198,19 @@ impl StoreWatcher {
     async fn watch(
         &mut self,
     ) -> Result<SelectAll<impl futures_util::Stream<Item = WatchItem> + Unpin + use<>>> {
-        let mut watches = SelectAll::new();
-        let keys: Vec<_> = self.keys(&WATCHED_KINDS).collect();
-        for (index, (app, kind)) in keys.into_iter().enumerate() {
+        let mut opening = Vec::new();
+        for (index, (app, kind)) in self.keys(&WATCHED_KINDS).enumerate() {
             let request = WatchCreateRequest {
                 start_revision: self.next_revisions[index],
                 ..request::watch_prefix(self.prefix(app, kind))
             };
-            let watcher = self.kv.watch(request).await;
-            let watcher: Watcher = watcher.map_err(|error| self.interrupted_by(error))?;
+            opening.push(self.kv.watch(request));
+        }
+        let opened = try_join_all(opening).await;
+        let watchers: Vec<Watcher> = opened.map_err(|error| self.interrupted_by(error))?;
+
+        let mut watches = SelectAll::new();
+        for (index, watcher) in watchers.into_iter().enumerate() {
             let now = StorePosition::of(watcher.created());
             if self.stored.position.is_lost_in(now) {
                 self.next_revisions.clear();
@@ -367,24 +371,34 @@ async fn read_scope(
     scope: &Scope,
     kinds: &[KeyKind],
 ) -> catena_client::Result<(StoredDocuments, Histories)> {
-    let mut stored = StoredDocuments::default();
+    let mut prefixes = Vec::new();
     for (app, (_, name)) in scope.apps.iter().enumerate() {
-        for &kind in kinds {
-            let prefix = name.prefix(kind);
-            let range = pb::RangeRequest {
-                // 0 for the first request, which reads the latest revision.
-                revision: stored.position.revision,
-                ..request::get_prefix(prefix.clone())
-            };
-            let response = kv.range(range).await?;
-            if stored.position.revision == 0 {
-                stored.position = StorePosition::of(&response.header.unwrap_or_default());
-            }
+        prefixes.extend(kinds.iter().map(|&kind| (app, kind, name.prefix(kind))));
+    }
 
-            for kv in response.kvs.iter().map(pb::KeyValue::view) {
-                if let Some(suffix) = key_suffix(&kv, prefix.len()) {
-                    stored.insert(&ParsedKey { app, kind, suffix }, &kv);
-                }
+    // The first request reads the latest revision. The others then read the same one, concurrently.
+    let mut stored = StoredDocuments::default();
+    let mut responses = Vec::new();
+    let mut others = Vec::new();
+    for (_, _, prefix) in &prefixes {
+        let read = kv.range(pb::RangeRequest {
+            revision: stored.position.revision,
+            ..request::get_prefix(prefix.clone())
+        });
+        if responses.is_empty() {
+            let response = read.await?;
+            stored.position = StorePosition::of(&response.header.unwrap_or_default());
+            responses.push(response);
+        } else {
+            others.push(read);
+        }
+    }
+    responses.extend(try_join_all(others).await?);
+
+    for ((app, kind, prefix), response) in prefixes.into_iter().zip(responses) {
+        for kv in response.kvs.iter().map(pb::KeyValue::view) {
+            if let Some(suffix) = key_suffix(&kv, prefix.len()) {
+                stored.insert(&ParsedKey { app, kind, suffix }, &kv);
             }
         }
     }

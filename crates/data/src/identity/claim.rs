@@ -16,6 +16,7 @@ use catena_client::{
     Result, Session, SessionOptions,
     pb::{LeaseTimeToLiveRequest, PutRequest},
     request::{self, Operation},
+    slow_store::{grant_once, new_lease_id},
 };
 
 use super::{
@@ -67,6 +68,8 @@ pub(super) struct Claimant {
     waits_since: Option<i64>,
     /// Another instance's lease, the store's term and the lease's remaining seconds, at the last look.
     last_ttl: Option<(i64, u64, i64)>,
+    /// The lease of the next claim. An attempt that has timed out may have granted it already.
+    next_lease: i64,
 }
 
 impl Claimant {
@@ -81,6 +84,7 @@ impl Claimant {
             is_embedded,
             waits_since: None,
             last_ttl: None,
+            next_lease: new_lease_id(),
         }
     }
 
@@ -118,13 +122,9 @@ impl Claimant {
                 }
             }
 
-            let options = SessionOptions {
-                ttl_secs: CLAIM_TTL.as_secs().cast_signed(),
-                ..SessionOptions::default()
-            };
             let session = match opened.take() {
                 Some(session) => session,
-                None => Session::open(self.keys.kv.clone(), options).await?,
+                None => self.open_session().await?,
             };
             let (identity, lease) = (&self.identity, session.lease());
 
@@ -139,10 +139,20 @@ impl Claimant {
             let written = self.keys.remember(&snapshot, lasting, Some(claim.op()));
             if written.await? {
                 self.waits_since = None;
+                self.next_lease = new_lease_id();
                 return Ok(Answer::Accepted(session));
             }
             opened = Some(session);
         }
+    }
+
+    async fn open_session(&self) -> Result<Session> {
+        let options = SessionOptions {
+            ttl_secs: CLAIM_TTL.as_secs().cast_signed(),
+            lease: self.next_lease,
+        };
+        grant_once(&*self.keys.kv, options.lease, options.ttl_secs).await?;
+        Session::open(self.keys.kv.clone(), options).await
     }
 
     /// Ends a claim. Writing the remembered key again tells waiting copies that this instance was alive.

@@ -14,7 +14,7 @@
 
 use std::time::Duration;
 
-use catena_client::{Error as StoreError, Session};
+use catena_client::{Error as StoreError, Session, slow_store::AdaptiveTimeout};
 use catena_middleware::{
     deadline,
     error::{Error, Result},
@@ -37,7 +37,7 @@ use super::{
 };
 use crate::{Database, OpenError, error::unavailable, pools::STATEMENT_LIMIT};
 
-/// Time limit of one attempt to claim. A client needs 2.5 s to give up on an unreachable store.
+/// The first timeout of an attempt to claim. A client needs 2.5 s to give up on an unreachable store.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Pause between two attempts.
@@ -254,15 +254,16 @@ impl ClaimTask {
     }
 
     async fn keep_claimed(&mut self) {
+        let claim_timeout = AdaptiveTimeout::new(CLAIM_TIMEOUT);
         loop {
             if *self.state.borrow() == State::Serving {
                 self.claimant.other_store = None;
             }
 
             let claim = self.claimant.claim(self.record.needs_command());
-            let claimed = timeout(CLAIM_TIMEOUT, claim).await;
-            match claimed.unwrap_or(Err(StoreError::Deadline)) {
+            match claim_timeout.step(claim).await {
                 Ok(Answer::Accepted(session)) => {
+                    claim_timeout.finish();
                     self.hold(session).await;
                     continue;
                 }

@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use catena_client::slow_store::AdaptiveTimeout;
 use catena_util::task::join_all;
 use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
@@ -191,6 +192,7 @@ async fn watch_coverage(shards: Shards, keys: DatabaseKeys) {
     let first = shards.databases()[0].ungated();
     let mut listener = first.listen("");
     let (mut has_forgotten_removed, mut was_complete) = (false, true);
+    let forget_timeout = AdaptiveTimeout::new(STORE_TIMEOUT);
     loop {
         let coverage = shards.coverage().await;
         let is_complete = coverage.misplaced().is_none();
@@ -217,8 +219,8 @@ async fn watch_coverage(shards: Shards, keys: DatabaseKeys) {
 
         was_complete = is_complete;
         if is_complete && !has_forgotten_removed {
-            let forgotten = timeout(STORE_TIMEOUT, forget_removed(&shards, &keys)).await;
-            has_forgotten_removed = matches!(forgotten, Ok(Ok(true)));
+            let forgotten = forget_timeout.run(forget_removed(&shards, &keys)).await;
+            has_forgotten_removed = forgotten == Ok(true);
         }
 
         sleep(PROBE_INTERVAL).await;

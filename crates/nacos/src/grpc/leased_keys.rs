@@ -25,6 +25,7 @@ use catena_client::{
         compare::{CompareTarget, TargetUnion},
     },
     request::{self, Operation},
+    slow_store::{AdaptiveTimeout, grant_once, new_lease_id},
 };
 use catena_middleware::error::Error;
 use catena_util::task::spawn;
@@ -47,7 +48,7 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between comparisons of the claims with the keys of the lease.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The time limit of the requests of one step. After it, a remote store uses another member.
+/// The first timeout of the requests of one step. After it, a remote store uses another member.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -132,6 +133,7 @@ impl LeasedKeys {
             kv,
             shared: shared.clone(),
             lease: None,
+            next_lease: new_lease_id(),
             batch: Vec::new(),
             renew_at: Instant::now(),
             audit_at: Instant::now(),
@@ -311,6 +313,8 @@ struct Writer {
     kv: Arc<dyn Kv>,
     shared: Arc<Shared>,
     lease: Option<i64>,
+    /// The id for the next grant. A step that has timed out may have granted it already.
+    next_lease: i64,
     /// The changes that are being written. They stay here until the store has answered.
     batch: Vec<Write>,
     renew_at: Instant,
@@ -319,11 +323,9 @@ struct Writer {
 
 impl Writer {
     async fn run(mut self) {
+        let step_timeout = AdaptiveTimeout::new(STEP_TIMEOUT);
         loop {
-            match timeout(STEP_TIMEOUT, self.step())
-                .await
-                .unwrap_or(Err(StoreError::Deadline))
-            {
+            match step_timeout.run(self.step()).await {
                 Ok(()) if self.shared.table.lock().queue.is_empty() => {
                     let _due = timeout_at(self.renew_at, self.shared.changed.notified()).await;
                 }
@@ -380,7 +382,8 @@ impl Writer {
             Some(lease) => return Err(StoreError::LeaseLost(lease)),
             None => {
                 self.audit_at = now;
-                self.kv.lease_grant(request::grant(TTL_SECS)).await?.id
+                grant_once(&*self.kv, self.next_lease, TTL_SECS).await?;
+                std::mem::replace(&mut self.next_lease, new_lease_id())
             }
         };
         (self.lease, self.renew_at) = (Some(lease), now + RENEW_INTERVAL);

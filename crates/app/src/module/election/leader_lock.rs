@@ -15,6 +15,7 @@ use catena_client::{
         compare::{CompareResult, CompareTarget, TargetUnion},
     },
     request::{self, Operation},
+    slow_store::{grant_once, new_lease_id},
 };
 
 const NO_LEASE: i64 = 0;
@@ -155,8 +156,11 @@ impl Lease {
 
     async fn renew_or_grant(&self) -> Result<i64> {
         if !self.renew().await? {
-            let granted = self.kv.lease_grant(request::grant(self.ttl_secs)).await?;
-            self.id.store(granted.id, Ordering::Relaxed);
+            // The id never changes, so a cancelled grant leaves no further lease behind.
+            if self.id() == NO_LEASE {
+                self.id.store(new_lease_id(), Ordering::Relaxed);
+            }
+            grant_once(&*self.kv, self.id(), self.ttl_secs).await?;
         }
         Ok(self.id())
     }
