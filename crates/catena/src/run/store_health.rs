@@ -14,7 +14,7 @@ use crate::status::{RemoteProbe, embedded};
 
 /// The pause between two readings, and the time for the members to answer.
 const INTERVAL: Duration = Duration::from_secs(1);
-const TIME_LIMIT: Duration = Duration::from_secs(3);
+const TIME_LIMIT: Duration = Duration::from_secs(4);
 
 #[rustfmt::skip]
 const GAUGES: [(&str, &str); 4] = [

@@ -14,18 +14,21 @@ use catena_collector::{
 };
 use catena_text::{printable, trim};
 use catena_util::{now_ms, task::spawn};
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{RemoteProbe, probe::read_quorum};
 use crate::remote_store::{RemoteStore, TlsFiles};
 
-/// The time for all checks, so that the command ends within 5 s.
+/// The time for all checks, so that the command ends within 5 s unless the store is slow.
 const TIME_LIMIT: Duration = Duration::from_secs(4);
 
 /// After this time, a read goes to the next member, so that one that hangs does not use up the limit.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// If a read takes longer, the store's delay may be the reason why a check has timed out.
+const QUICK_READ: Duration = Duration::from_millis(250);
 
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
 const DEFAULT_NAMESPACE: &str = "default";
@@ -101,11 +104,12 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
     let deadline = Instant::now() + TIME_LIMIT;
     let mut probe = RemoteProbe::new(store.clone(), client.clone());
     let state = AbortOnDropHandle::new(spawn(async move { probe.read(TIME_LIMIT).await }));
+    let state = state.map(Result::unwrap_or_default).shared();
     let member = first_with_quorum(&store).await.unwrap_or(client);
     let app = App::with_store(Arc::new(member), settings)?;
 
-    let of_store = async {
-        let mut checks = state.await.unwrap_or_default().checks(now_ms());
+    let of_store = async || {
+        let mut checks = state.clone().await.checks(now_ms());
         let file = options.tls.cert.as_str();
         let expiry = catena_tls::expiry(Path::new(file));
         checks.extend(expiry.map(|end| Check::certificate((file, ""), end as f64, now_ms())));
@@ -119,7 +123,15 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
 
     let left = deadline.saturating_duration_since(Instant::now());
     let declared = crate::modules::declared_checks(&app);
-    Ok(health::list(&app, &Client::new(&app), &declared, of_store, left).await)
+    let collector = Client::new(&app);
+    let checks = health::list(&app, &collector, &declared, of_store(), left).await;
+
+    let state = state.clone().await;
+    if state.read_time > QUICK_READ && checks.iter().any(|check| check.state == State::Unknown) {
+        let limit = state.extend(TIME_LIMIT);
+        return Ok(health::list(&app, &collector, &declared, of_store(), limit).await);
+    }
+    Ok(checks)
 }
 
 /// The client of the member that first serves a linearizable read. A client of all endpoints could

@@ -8,7 +8,7 @@ use catena_util::task::join_all;
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::time::{Instant, timeout_at};
 
-use super::probe::{member_state, read_quorum};
+use super::probe::{member_state, time_quorum};
 
 /// Returns a function that asks all members within `limit`.
 pub(crate) fn probe(
@@ -38,10 +38,11 @@ pub(crate) fn probe(
         }));
 
         let state = async move {
-            let quorum = read_quorum(&*kv, has_leader, deadline);
-            let (quorum, members) = tokio::join!(quorum, join_all(asked));
+            let quorum = time_quorum(&*kv, has_leader, deadline);
+            let ((quorum, read_time), members) = tokio::join!(quorum, join_all(asked));
             StoreState {
                 quorum,
+                read_time: read_time.unwrap_or_default(),
                 members,
                 ..StoreState::default()
             }

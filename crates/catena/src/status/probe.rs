@@ -1,5 +1,7 @@
 //! What the probes of an embedded and of a remote store have in common.
 
+use std::time::Duration;
+
 use catena_api::errors;
 use catena_client::{Kv, pb, request};
 use catena_collector::health::{Contact, MemberState, Quorum};
@@ -21,6 +23,18 @@ pub(super) async fn read_quorum(kv: &dyn Kv, has_leader: bool, deadline: Instant
         }
         _ => Quorum::Lost,
     }
+}
+
+/// Like [`read_quorum`], and also returns the duration of the read if it has succeeded.
+pub(super) async fn time_quorum(
+    kv: &dyn Kv,
+    has_leader: bool,
+    deadline: Instant,
+) -> (Quorum, Option<Duration>) {
+    let sent = Instant::now();
+    let quorum = read_quorum(kv, has_leader, deadline).await;
+    let read_time = (quorum == Quorum::Confirmed).then(|| sent.elapsed());
+    (quorum, read_time)
 }
 
 /// Without an `address`, the member is shown with its peer URL.

@@ -3,6 +3,8 @@
 //! It asks all endpoints, and then the remaining members at the URLs that they advertise. Each is asked
 //! in two ways: a port may serve only gRPC, and without a quorum no password is accepted, but `/metrics`
 //! needs none.
+//!
+//! Timeouts limit silence. A member that answers slowly gets the same time again for its next answer.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,11 +16,12 @@ use catena_client::{Remote, Retry, pb};
 use catena_collector::health::{Answer, Contact, Quorum, StoreState};
 use catena_text::without_user;
 use catena_util::task::join_all;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
+use tonic::Response;
 
 use super::{
-    probe::read_quorum,
-    replies::{Reply, best_member_list, find, store_state, with_status},
+    probe::{read_quorum, time_quorum},
+    replies::{Reply, best_member_list, find, read_time, store_state, with_status},
 };
 use crate::{
     doctor::http::{get, member_url},
@@ -48,7 +51,7 @@ impl RemoteProbe {
         }
     }
 
-    /// Asks all members within `limit`.
+    /// Asks all members within `limit`, plus the time that their answers take.
     pub(crate) async fn read(&mut self, limit: Duration) -> StoreState {
         let begun = Instant::now();
         let mut unused = std::mem::take(&mut self.clients);
@@ -59,9 +62,7 @@ impl RemoteProbe {
             .iter()
             .map(|endpoint| without_user(endpoint))
             .collect();
-        let mut replies = self
-            .ask(endpoints, &mut unused, begun + limit * 2 / 3)
-            .await;
+        let mut replies = self.ask(endpoints, &mut unused, limit * 3 / 4).await;
         if let Some(members) = best_member_list(&replies) {
             self.members = members;
         }
@@ -72,7 +73,8 @@ impl RemoteProbe {
             .filter(|member| find(&replies, member).is_none())
             .filter_map(|member| self.usable_url(member).cloned())
             .collect();
-        replies.extend(self.ask(others, &mut unused, begun + limit).await);
+        let left = limit.saturating_sub(begun.elapsed()).max(limit / 4) + read_time(&replies);
+        replies.extend(self.ask(others, &mut unused, left).await);
 
         let quorum = match replies.iter().map(|reply| reply.quorum.clone()).max() {
             None | Some(Quorum::Unknown) => read_quorum(&self.client, true, begun + limit).await,
@@ -92,7 +94,7 @@ impl RemoteProbe {
         &mut self,
         urls: Vec<String>,
         known: &mut BTreeMap<String, Remote>,
-        deadline: Instant,
+        limit: Duration,
     ) -> Vec<Reply> {
         let mut endpoints = self.store.endpoints.iter();
         let user = endpoints.find_map(|url| Some(url.split_once("://")?.1.rsplit_once('@')?.0));
@@ -103,51 +105,50 @@ impl RemoteProbe {
             let client = known.remove(&url).or_else(|| member.connect().ok());
             self.clients
                 .extend(client.clone().map(|client| (url.clone(), client)));
-            replies.push(ask(url, member, client, deadline));
+            replies.push(ask(url, member, client, limit));
         }
         join_all(replies).await
     }
 }
 
-async fn ask(url: String, member: RemoteStore, client: Option<Remote>, deadline: Instant) -> Reply {
+async fn ask(url: String, member: RemoteStore, client: Option<Remote>, limit: Duration) -> Reply {
     let Some(client) = client else {
         return Reply {
             url,
             // As with `--cert <(…)`.
             contact: Contact::Impossible("the TLS files cannot be read again"),
             quorum: Quorum::Unknown,
+            read_time: None,
             members: Vec::new(),
         };
     };
 
-    let (metrics, (status, quorum, members)) = tokio::join!(
-        ask_for_metrics(&url, &member, deadline),
-        ask_by_grpc(&client, deadline)
+    let (metrics, grpc) = tokio::join!(
+        ask_for_metrics(&url, &member, limit),
+        ask_by_grpc(&client, limit)
     );
-    let contact = match (metrics, status) {
+    let contact = match (metrics, grpc.status) {
         (metrics, Some(status)) => {
             Contact::Answers(with_status(metrics.unwrap_or_default(), &status))
         }
         (Ok(answer), None) if answer.id.is_some() => Contact::Answers(answer),
-        _ if quorum > Quorum::Lost => Contact::Answers(Answer::default()),
+        _ if grpc.quorum > Quorum::Lost => Contact::Answers(Answer::default()),
         (Ok(_), None) => Contact::Fails("another program listens there".to_owned()),
         (Err(error), None) => Contact::Fails(format!("{error:#}")),
     };
     Reply {
         url,
         contact,
-        quorum,
-        members,
+        quorum: grpc.quorum,
+        read_time: grpc.read_time,
+        members: grpc.members,
     }
 }
 
-async fn ask_for_metrics(url: &str, member: &RemoteStore, deadline: Instant) -> Result<Answer> {
+async fn ask_for_metrics(url: &str, member: &RemoteStore, limit: Duration) -> Result<Answer> {
     let url = member_url(url).context(NO_ANSWER)?;
     let request = get(format!("{url}/metrics"), &member.tls);
-    let response = timeout_at(deadline, request)
-        .await
-        .ok()
-        .context(NO_ANSWER)??;
+    let response = timeout(limit, request).await.ok().context(NO_ANSWER)??;
 
     ensure!(
         response.status == 200,
@@ -157,20 +158,40 @@ async fn ask_for_metrics(url: &str, member: &RemoteStore, deadline: Instant) -> 
     Ok(Answer::from_metrics(&response.body))
 }
 
-async fn ask_by_grpc(
-    client: &Remote,
-    deadline: Instant,
-) -> (Option<pb::StatusResponse>, Quorum, Vec<pb::Member>) {
+/// What a member has answered by gRPC.
+struct GrpcReply {
+    status: Option<pb::StatusResponse>,
+    quorum: Quorum,
+    read_time: Option<Duration>,
+    members: Vec<pb::Member>,
+}
+
+async fn ask_by_grpc(client: &Remote, limit: Duration) -> GrpcReply {
+    let without_quorum = |status| GrpcReply {
+        status,
+        quorum: Quorum::Lost,
+        read_time: None,
+        members: Vec::new(),
+    };
+
+    // A call that sends nothing only logs in. A refusal shows again in the calls below.
+    let login = client.call(Retry::Always, (), |_, _| async { Ok(Response::new(())) });
+    match timeout(limit, login).await {
+        Ok(Err(error)) if error.is_transient() => return without_quorum(None),
+        Err(_elapsed) => return without_quorum(None),
+        Ok(_) => {}
+    }
+
     let status = client.call(
         Retry::Always,
         pb::StatusRequest {},
         |channel, request| async { MaintenanceClient::new(channel).status(request).await },
     );
-    let status = match timeout_at(deadline, status).await {
-        Ok(Ok(status)) if status.is_learner => return (Some(status), Quorum::Lost, Vec::new()),
+    let status = match timeout(limit, status).await {
+        Ok(Ok(status)) if status.is_learner => return without_quorum(Some(status)),
         Ok(Ok(status)) => Some(status),
         Ok(Err(error)) if error.code() != tonic::Code::Unavailable => None,
-        _ => return (None, Quorum::Lost, Vec::new()),
+        _ => return without_quorum(None),
     };
 
     let request = pb::MemberListRequest::default();
@@ -179,10 +200,15 @@ async fn ask_by_grpc(
     });
 
     let has_leader = status.as_ref().is_none_or(|status| status.leader != 0);
-    let (quorum, list) = tokio::join!(
-        read_quorum(client, has_leader, deadline),
-        timeout_at(deadline, list)
+    let ((quorum, read_time), list) = tokio::join!(
+        time_quorum(client, has_leader, Instant::now() + limit),
+        timeout(limit, list)
     );
     let members = list.ok().and_then(Result::ok).map(|list| list.members);
-    (status, quorum, members.unwrap_or_default())
+    GrpcReply {
+        status,
+        quorum,
+        read_time,
+        members: members.unwrap_or_default(),
+    }
 }

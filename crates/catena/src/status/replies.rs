@@ -1,5 +1,7 @@
 //! What the replies of a remote store's members say about its state. This module does no I/O.
 
+use std::time::Duration;
+
 use catena_client::pb;
 use catena_collector::health::{Answer, Contact, MemberState, Quorum, StoreState};
 
@@ -10,6 +12,8 @@ pub(super) struct Reply {
     pub(super) url: String,
     pub(super) contact: Contact,
     pub(super) quorum: Quorum,
+    /// How long a successful read took.
+    pub(super) read_time: Option<Duration>,
     pub(super) members: Vec<pb::Member>,
 }
 
@@ -41,9 +45,11 @@ pub(super) fn best_member_list(replies: &[Reply]) -> Option<Vec<pb::Member>> {
 
 /// `members` is empty if no member has ever listed them.
 pub(super) fn store_state(quorum: Quorum, members: &[pb::Member], replies: &[Reply]) -> StoreState {
+    let read_time = read_time(replies);
     if members.is_empty() {
         return StoreState {
             quorum,
+            read_time,
             members: replies.iter().map(unknown_member).collect(),
             ..StoreState::default()
         };
@@ -51,6 +57,7 @@ pub(super) fn store_state(quorum: Quorum, members: &[pb::Member], replies: &[Rep
 
     StoreState {
         quorum,
+        read_time,
         members: members
             .iter()
             .map(|member| judge(member, replies))
@@ -58,6 +65,12 @@ pub(super) fn store_state(quorum: Quorum, members: &[pb::Member], replies: &[Rep
         stray_endpoints: stray_endpoints(members, replies),
         split: find_split(replies),
     }
+}
+
+/// The duration of the quickest successful read; zero if there was none.
+pub(super) fn read_time(replies: &[Reply]) -> Duration {
+    let times = replies.iter().filter_map(|reply| reply.read_time);
+    times.min().unwrap_or_default()
 }
 
 fn unknown_member(reply: &Reply) -> MemberState {
@@ -176,6 +189,7 @@ mod tests {
                 ..Answer::default()
             }),
             quorum: Quorum::Confirmed,
+            read_time: None,
             members: listed.iter().copied().map(member).collect(),
         }
     }
@@ -185,6 +199,7 @@ mod tests {
             url: url.to_owned(),
             contact: Contact::Fails("refused".to_owned()),
             quorum: Quorum::Lost,
+            read_time: None,
             members: Vec::new(),
         }
     }

@@ -245,11 +245,11 @@ impl Alerts {
         loop {
             // Read before the checks, so that they are not older than the closing of an incident.
             let incidents = self.record.get().incidents;
+            let limit = store.borrow().extend(STORE_TIMEOUT);
             let (mut checks, declared, ()) = tokio::join!(
-                self.roster
-                    .check_and_record(&self.history.directory, STORE_TIMEOUT),
-                self.declared.checks(STORE_TIMEOUT),
-                self.coordinate(&mut conditions)
+                self.roster.check_and_record(&self.history.directory, limit),
+                self.declared.checks(limit),
+                self.coordinate(&mut conditions, limit)
             );
 
             let registered = self.history.directory.running();
@@ -269,7 +269,7 @@ impl Alerts {
     }
 
     /// Exchanges incidents and silences with the store, and decides the role of this collector.
-    async fn coordinate(&self, conditions: &mut Conditions) {
+    async fn coordinate(&self, conditions: &mut Conditions, limit: Duration) {
         let has_reports = !self.history.processes(now_ms()).is_empty();
         let bid = if has_reports {
             WITH_REPORTS
@@ -277,9 +277,9 @@ impl Alerts {
             WITHOUT_REPORTS
         };
         let (claim, record, silences) = tokio::join!(
-            timeout(STORE_TIMEOUT, self.lock.campaign(&self.lease, bid)),
-            self.record.sync(),
-            self.silences.sync(),
+            timeout(limit, self.lock.campaign(&self.lease, bid)),
+            self.record.sync_within(limit),
+            self.silences.sync_within(limit),
         );
 
         let holds_lease = claim.ok().and_then(|it| it.ok());

@@ -96,8 +96,13 @@ impl<T: Shared> Replica<T> {
 
     /// Exchanges the copy with the store, and saves it in the file.
     pub(super) async fn sync(&self) -> Result<()> {
+        self.sync_within(STORE_TIMEOUT).await
+    }
+
+    /// Like [`sync`](Self::sync), with a timeout for the exchange.
+    pub(super) async fn sync_within(&self, limit: Duration) -> Result<()> {
         let mut saved = self.saved.lock().await;
-        let result = timeout(STORE_TIMEOUT, self.exchange()).await;
+        let result = timeout(limit, self.exchange()).await;
         let changed = {
             let state = self.state.lock();
             let version = (state.value.outline(), state.revision);

@@ -19,7 +19,7 @@ use crate::KEY_ROOT;
 /// How long a query waits for the keys. A page of the console has 3 s in all.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The pause between two writes of a key; and the timeout of a write, and the pause after its failure.
+/// The pause between two writes of a key, and the pause after a failure.
 const RENEWAL: Duration = Duration::from_secs(3600);
 const RETRY: Duration = Duration::from_secs(5);
 
@@ -73,14 +73,9 @@ impl Files {
     pub(crate) async fn announce(self, collector: String, file: u64, retention: Duration) {
         loop {
             let until_ms = now_ms().saturating_add(millis(retention.saturating_add(RENEWAL)));
-            let written = timeout(RETRY, self.write(&collector, Entry { file, until_ms })).await;
+            let written = self.write(&collector, Entry { file, until_ms }).await;
             // The checks of the store report a store that takes no writes.
-            sleep(if matches!(written, Ok(Ok(()))) {
-                RENEWAL
-            } else {
-                RETRY
-            })
-            .await;
+            sleep(if written.is_ok() { RENEWAL } else { RETRY }).await;
         }
     }
 

@@ -3,9 +3,16 @@
 //! A failed read proves only that this machine reaches no quorum. So the check claims that the
 //! quorum is lost only if the silent members cannot form one among themselves.
 
+use std::time::Duration;
+
 use super::{Answer, Check, MemberState, Quorum, State, StoreState};
 use crate::alerts::{AlertKind, STORE};
 
+/// A store is slow if no member serves a read within this time.
+const SLOW_READ: Duration = Duration::from_secs(1);
+
+const FIND_DELAY: &str = "check the load, the disks and the network of the members; their logs \
+    name slow requests";
 const START_STORE: &str = "start the store, or check the network of this machine; or correct \
     --endpoints, and for TLS --cacert, --cert and --key";
 const ASK_ELSEWHERE: &str = "run `catena status` on the other machines. If the store works there, \
@@ -53,6 +60,12 @@ impl StoreState {
             _ if self.are_writes_stalled() => {
                 check(format!("writes do not commit; {count}")).with(State::Failure, REPAIR_MEMBERS)
             }
+            Quorum::Confirmed if self.read_time >= SLOW_READ => check(format!(
+                "the store is slow: a linearizable read took {:.1} s; {count}{}",
+                self.read_time.as_secs_f64(),
+                self.reserve()
+            ))
+            .with(State::Warning, FIND_DELAY),
             Quorum::Confirmed => check(format!(
                 "the store serves linearizable reads; {count}{}",
                 self.reserve()
@@ -61,6 +74,10 @@ impl StoreState {
                 "this machine is cut off from the leader, or its member fails; {count}"
             ))
             .with(State::Warning, ASK_ELSEWHERE),
+            Quorum::Lost if self.is_led() => check(format!(
+                "the store is too slow: it has a leader, but a read has timed out; {count}"
+            ))
+            .with(State::Failure, FIND_DELAY),
             Quorum::Lost if self.answers().next().is_none() => {
                 check("no member of the store answers".to_owned()).with(State::Failure, START_STORE)
             }
@@ -97,6 +114,13 @@ impl StoreState {
             1 => "; one healthy member may be stopped".to_owned(),
             spare => format!("; {spare} healthy members may be stopped"),
         }
+    }
+
+    /// Whether a leader answers, and a majority has a leader.
+    fn is_led(&self) -> bool {
+        let answers = self.voters().filter_map(MemberState::answer);
+        let led = answers.filter(|answer| answer.has_leader == Some(true));
+        led.count() >= self.majority() && self.answers().any(|answer| answer.is_leader)
     }
 
     fn are_writes_stalled(&self) -> bool {

@@ -1,6 +1,6 @@
 //! [`StoreState`]: what the members of the store have answered, and the checks that follow from it.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use tokio::sync::watch;
 
@@ -10,6 +10,9 @@ use crate::alerts::{AlertKind, REACHED, STORE};
 /// The share of the quota above which a store gets a warning. Members that compact by themselves
 /// stay below it.
 const QUOTA_WARNING: f64 = 0.7;
+
+/// The most requests that a check sends one after the other.
+const CHECK_REQUESTS_MAX: u32 = 12;
 
 const COMPACT: &str = "a full store refuses writes: start the members with \
     --auto-compaction-retention 1h, or run `etcdctl compaction REVISION`; then run `etcdctl \
@@ -26,6 +29,8 @@ pub type StoreHealth = watch::Receiver<StoreState>;
 pub struct StoreState {
     /// The result of a linearizable read.
     pub quorum: Quorum,
+    /// How long the quickest successful read took. Zero if there was none.
+    pub read_time: Duration,
     /// The members; the endpoints, if no member has listed the members.
     pub members: Vec<MemberState>,
     /// The endpoints that do not answer and belong to no member, each with its error.
@@ -75,6 +80,12 @@ impl StoreState {
         checks.extend(clocks::checks(&self.members));
         renewal::accept_renewed(&mut checks);
         checks
+    }
+
+    /// Extends the timeout of a check by the time that its requests take. Without a quorum, the timeout
+    /// stays short.
+    pub fn extend(&self, timeout: Duration) -> Duration {
+        timeout + self.read_time * CHECK_REQUESTS_MAX
     }
 
     /// The clients whose certificates end soon. A renewed one may have been shown to only one member.

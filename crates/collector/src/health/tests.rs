@@ -1,5 +1,7 @@
 //! The checks of the store, and the summary.
 
+use std::time::Duration;
+
 use super::{Answer, Check, Contact, MemberState, Quorum, State, StoreState, summary};
 
 /// The gauges of a follower with the id `a`, and further lines.
@@ -30,6 +32,19 @@ fn problems(checks: &[Check]) -> Vec<String> {
     let problems = checks.iter().filter(|it| it.state != State::Ok);
     let line = |it: &Check| format!("{:?} {} {}", it.state, it.name, it.subject);
     problems.map(line).collect()
+}
+
+#[test]
+fn slow_store_is_a_warning() {
+    let state = StoreState {
+        quorum: Quorum::Confirmed,
+        read_time: Duration::from_millis(2500),
+        members: vec![member("m1", "")],
+        ..StoreState::default()
+    };
+    let all = state.checks(1_000_000);
+    assert_eq!(problems(&all), ["Warning quorum store"]);
+    assert!(all[0].detail.starts_with("the store is slow"));
 }
 
 #[test]
@@ -107,6 +122,7 @@ fn quorum_is_ok_exactly_while_writes_can_commit() {
         (Lost, [alone, leads, follows], Warning, "is cut off from"),
         (Lost, [alone, None, follows], Warning, "is cut off from"),
         (Lost, [alone, None, None], Failure, "is cut off, or"),
+        (Lost, [leads, follows, None], Failure, "too slow"),
         (Lost, [alone, alone, None], Failure, "no quorum"),
         (Lost, [alone, hangs, None], Failure, "no quorum"),
     ];

@@ -13,5 +13,6 @@ pub(crate) mod process;
 pub(crate) mod run;
 pub(crate) mod safe_documents;
 pub(crate) mod sealed_config;
+mod slow_proxy;
 pub(crate) mod three_machines;
 pub(crate) mod up;

@@ -8,12 +8,13 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use framework::{RunningTool, Tool, free_port_range};
+use framework::{RunningTool, Tool, eventually, free_port_range, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::timeout;
 
-use super::process::{
-    REGISTRATION_PREFIX, STEP_TIMEOUT, catena, create_user, get_user, wait_ready,
+use super::{
+    process::{REGISTRATION_PREFIX, STEP_TIMEOUT, catena, create_user, get_user, wait_ready},
+    slow_proxy::SlowProxy,
 };
 use crate::fixture::{Case, Fixture, case};
 
@@ -21,6 +22,9 @@ pub(crate) const CASES: &[Case] = &[
     case!(services_survive_the_kill_of_any_up_process),
     case!(printed_commands_trust_the_certificate),
     case!(printed_commands_log_in),
+    case!(services_become_ready_on_a_slow_store)
+        .members(1)
+        .fresh(&[]),
     case!(services_survive_the_kill_of_any_store_member)
         .members(3)
         .fresh(&[]),
@@ -29,6 +33,9 @@ pub(crate) const CASES: &[Case] = &[
 /// Time limit of one write that shows whether the store has a leader. The gateways are called
 /// between two attempts.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// On a slow store, the start takes almost a minute.
+const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A running `catena up` and the addresses of its gateways.
 struct Up {
@@ -57,7 +64,9 @@ async fn start(dir: &Path, more: &[&str]) -> Result<(RunningTool, u16)> {
     ];
 
     let running = catena()?.spawn(&[&fixed, more].concat())?;
-    running.wait_for_output("Ctrl-C stops").await?;
+    let is_ready = async || running.output().contains("Ctrl-C stops").then_some(());
+    let ready = wait_until("`up` is ready", START_TIMEOUT, is_ready).await;
+    ready.with_context(|| running.output())?;
     Ok((running, http))
 }
 
@@ -269,5 +278,20 @@ async fn services_survive_the_kill_of_any_store_member(f: &mut Fixture<'_>) -> R
     let (code, printed) = up.running.interrupt().await?;
     ensure!(code == 0, "{printed}");
     ensure!(f.ok(&["get", "--prefix", REGISTRATION_PREFIX])?.is_empty());
+    Ok(())
+}
+
+async fn services_become_ready_on_a_slow_store(f: &mut Fixture<'_>) -> Result<()> {
+    let proxy = SlowProxy::start(&f.cluster.endpoints()).await?;
+    let _up = Up::start(&["--etcd", &proxy.url]).await?;
+
+    // On a busy machine, a read can take so long that the check fails instead.
+    eventually("status warns of a slow store", STEP_TIMEOUT, async || {
+        let status = catena()?.spawn(&["status", "--endpoints", &proxy.url])?;
+        let printed = status.wait_for_output("quorum").await?;
+        ensure!(printed.contains("the store is slow"), "{printed}");
+        Ok(())
+    })
+    .await?;
     Ok(())
 }
