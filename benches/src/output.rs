@@ -24,15 +24,21 @@ impl Output {
     /// Prints a report, and writes it to the file `name`.
     pub(crate) fn write(&self, name: &str, report: &str) -> Result<()> {
         println!("\n{report}");
-        let path = self.dir.join(name);
-        fs::create_dir_all(&self.dir)
-            .and_then(|()| fs::write(&path, report))
-            .with_context(|| format!("cannot write {}", path.display()))?;
+        let path = self.save(name, report)?;
         println!("written to {}", path.display());
 
         if self.dir == Path::new(PUBLISHED) {
             summary::write()?;
         }
         Ok(())
+    }
+
+    /// Only writes the file `name`, and returns its path.
+    pub(crate) fn save(&self, name: &str, report: &str) -> Result<PathBuf> {
+        let path = self.dir.join(name);
+        fs::create_dir_all(&self.dir)
+            .and_then(|()| fs::write(&path, report))
+            .with_context(|| format!("cannot write {}", path.display()))?;
+        Ok(path)
     }
 }

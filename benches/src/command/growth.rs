@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use clap::{Args, ValueEnum};
+use clap::{Args, Subcommand, ValueEnum};
 use framework::programs::target_dir;
 use tokio::runtime::Runtime;
 
+use super::workloads::Workloads;
 use crate::{
     growth::{Experiment, Growth as Kind, Report, Sizes},
     rounds::Contender,
@@ -15,7 +16,10 @@ use crate::{
 
 /// Measure how cost and memory grow with keys, watchers, connections, leases, value size and log
 #[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Growth {
+    #[command(subcommand)]
+    command: Option<Command>,
     /// What to measure (default: everything)
     #[arg(long, value_delimiter = ',')]
     only: Vec<Kind>,
@@ -33,10 +37,21 @@ pub(crate) struct Growth {
     output: Option<PathBuf>,
 }
 
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Seeded workloads on three members of Catena and of etcd, about 20 minutes; writes the report
+    /// to benches/results
+    Workloads(Workloads),
+}
+
 impl Growth {
     /// Measures everything on each system in turn. The report is written after each run, so that a
     /// later failure loses no results.
     pub(crate) fn run(self) -> Result<()> {
+        if let Some(Command::Workloads(workloads)) = self.command {
+            return workloads.run();
+        }
+
         ensure!(
             !self.targets.contains(&System::Baseline),
             "the baseline stores no data, so its growth cannot be measured"

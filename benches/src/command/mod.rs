@@ -19,6 +19,7 @@ mod scenarios;
 mod services;
 mod soak;
 mod spans;
+mod workloads;
 
 pub(crate) use audit::Audit;
 pub(crate) use causes::Causes;

@@ -4,6 +4,8 @@
 //! Each dimension has a file of its own. It starts its own members, measures one system and records
 //! [`Figure`]s. Comparisons with and without an additional load alternate between both
 //! ([`ab_run`]), so that a temporary slowdown of the machine affects both alike.
+//!
+//! [`workloads`] combines data, clients and faults at random, and has its own report.
 
 mod catch_up;
 mod connections;
@@ -12,6 +14,7 @@ mod leases;
 mod log;
 mod values;
 mod watchers;
+pub(crate) mod workloads;
 
 mod ab_run;
 mod cost;
