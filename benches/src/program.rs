@@ -40,13 +40,21 @@ pub(crate) fn origin(prebuilt: Option<PathBuf>) -> Result<Origin> {
     let version = Tool::new(program.clone()).run(&["version"])?.ok()?;
     let profile = version
         .split(';')
-        .find_map(|part| part.trim().strip_prefix("profile: "));
+        .find_map(|part| part.trim().strip_prefix("profile: "))
+        .or_else(|| profile_of_folder(&program));
     origin.build = format!("profile `{}`", profile.unwrap_or("unknown"));
     if let Some(commit) = installed_commit(&program) {
         origin.commit = commit;
         origin.build += ", installed with `cargo install --git`";
     }
     Ok(origin)
+}
+
+/// `catena-store` does not print its profile, but cargo names the folder of a build after it.
+fn profile_of_folder(program: &Path) -> Option<&str> {
+    let folder = program.parent()?;
+    let name = folder.file_name()?.to_str()?;
+    folder.join("deps").is_dir().then_some(name)
 }
 
 /// Cargo records an installation as `"catena 0.6.0 (git+URL#COMMIT)" = ["catena"]`.
