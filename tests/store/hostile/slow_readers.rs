@@ -126,11 +126,9 @@ async fn unread_watch_events_are_bounded(testbed: &Testbed) -> Result<()> {
     Ok(())
 }
 
-/// RangeStream produces chunks on demand: a client that reads nothing costs the member one chunk.
+/// RangeStream produces chunks on demand, and unread chunks share the memory of responses.
 async fn unread_range_streams_are_bounded(testbed: &Testbed) -> Result<()> {
-    // For each client one chunk, which is 3 MB for values of 0.5 MB, and its encoding buffer, which
-    // grows by doubling.
-    testbed.limit_growth(GROWTH_MIB + 10 * CLIENTS as u64);
+    testbed.limit_growth(GROWTH_MIB + UNREAD_RESPONSES_MIB);
     store(testbed).await?;
     let mut readers = Vec::new();
     for _ in 0..CLIENTS {

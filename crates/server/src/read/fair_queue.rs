@@ -12,6 +12,7 @@ use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 pub(super) enum Resource {
     SmallRead,
     LargeRead,
+    SmallMemory,
     PageMemory,
     ListMemory,
     OversizedMemory,
@@ -19,7 +20,7 @@ pub(super) enum Resource {
 
 /// The places of one client, one for each [`Resource`].
 #[derive(Default)]
-pub(crate) struct QueuePlaces([Mutex<()>; 5]);
+pub(crate) struct QueuePlaces([Mutex<()>; 6]);
 
 /// Clones share their permits.
 #[derive(Clone)]

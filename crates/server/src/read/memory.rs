@@ -1,13 +1,17 @@
 //! The memory of large responses that clients have not read yet.
 //!
-//! There are three pools, so that a page of 1 MB never waits for lists of 100 MB, and these never
-//! wait for a list of the whole store.
+//! Each size has its own pool. So a small read never waits for pages of 3 MB, these never wait for
+//! lists of 100 MB, and these never wait for a list of the whole store.
 
 use std::sync::Arc;
 
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::fair_queue::{FairQueue, QueuePlaces, Resource};
+
+/// Enough for the response to a small read, with its framing and the margin of a second attempt.
+const SMALL_BYTES_MAX: usize = 600 << 10;
+pub(super) const SMALL_POOL_BYTES: usize = 32 << 20;
 
 /// Responses up to this size share [`PAGE_POOL_BYTES`].
 const PAGE_BYTES_MAX: usize = 4 << 20;
@@ -20,6 +24,7 @@ pub(super) const LIST_POOL_BYTES: usize = 128 << 20;
 const PERMIT_BYTES: usize = 4 << 10;
 
 pub(crate) struct ResponseMemory {
+    small: Arc<Pool>,
     pages: Arc<Pool>,
     lists: Arc<Pool>,
     oversized: Arc<Pool>,
@@ -56,6 +61,7 @@ impl Pool {
 impl ResponseMemory {
     pub(crate) fn new() -> Self {
         Self {
+            small: Pool::new(Resource::SmallMemory, SMALL_POOL_BYTES),
             pages: Pool::new(Resource::PageMemory, PAGE_POOL_BYTES),
             lists: Pool::new(Resource::ListMemory, LIST_POOL_BYTES),
             oversized: Pool::new(Resource::OversizedMemory, PERMIT_BYTES),
@@ -76,7 +82,9 @@ impl ResponseMemory {
     }
 
     fn pool_for(&self, bytes: usize) -> Arc<Pool> {
-        if bytes <= PAGE_BYTES_MAX {
+        if bytes <= SMALL_BYTES_MAX {
+            self.small.clone()
+        } else if bytes <= PAGE_BYTES_MAX {
             self.pages.clone()
         } else if bytes <= LIST_POOL_BYTES {
             self.lists.clone()

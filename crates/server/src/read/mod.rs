@@ -15,16 +15,22 @@
 //! - `fair_queue`: a semaphore that serves clients in turn
 //! - `turns`: the limits of small and large reads
 //! - `memory`: the memory of large responses that clients have not read yet
-//! - `kv`: ranges and read-only transactions, which use all of these
+//! - `respond`: runs a read with all of these
+//! - `kv`, `range_stream`, `lease`: the kinds of reads
 
 mod fair_queue;
 mod kv;
+mod lease;
 mod memory;
+mod range_stream;
+mod respond;
 #[cfg(test)]
 mod tests;
 mod turns;
 
 pub(crate) use fair_queue::QueuePlaces;
-pub(crate) use kv::{read_body, read_message};
+pub(crate) use lease::TimeToLive;
 pub(crate) use memory::{ResponseMemory, ResponseReservation};
+pub(crate) use range_stream::stream_range;
+pub(crate) use respond::{read_body, read_message};
 pub(crate) use turns::{CLIENT_THREAD_LIMIT, ReadTurns};

@@ -15,7 +15,7 @@ use tokio::{sync::RwLock, task::yield_now};
 use super::{
     QueuePlaces, ReadTurns, ResponseMemory,
     fair_queue::{FairQueue, Resource},
-    memory::{LIST_POOL_BYTES, PAGE_POOL_BYTES},
+    memory::{LIST_POOL_BYTES, PAGE_POOL_BYTES, SMALL_POOL_BYTES},
     turns::CONCURRENT_READS_MAX,
 };
 
@@ -83,7 +83,9 @@ async fn responses_of_all_sizes_get_memory_within_the_limits() {
         let (oversized, others): (Vec<usize>, _) =
             unsent.iter().partition(|bytes| **bytes > LIST_POOL_BYTES);
         assert!(oversized.len() <= 1);
-        assert!(others.iter().sum::<usize>() <= LIST_POOL_BYTES + PAGE_POOL_BYTES);
+        assert!(
+            others.iter().sum::<usize>() <= LIST_POOL_BYTES + PAGE_POOL_BYTES + SMALL_POOL_BYTES
+        );
         unsent[number] = 0;
     };
     join_all((0..300).map(respond)).await;
@@ -108,4 +110,12 @@ async fn sent_chunks_make_room_for_the_next_response() {
     first.shrink_to(28 << 20);
     assert!(second.now_or_never().is_some());
     assert!(!first.is_awaited());
+}
+
+/// F3
+#[test]
+fn unread_pages_leave_memory_for_small_reads() {
+    let memory = ResponseMemory::new();
+    let _pages = Vec::from_iter(std::iter::from_fn(|| memory.try_reserve(1 << 20)));
+    assert!(memory.try_reserve(512 << 10).is_some());
 }

@@ -5,10 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use catena_api::{errors, etcd::etcdserverpb as pb};
 use catena_store::{
-    Identity, Operation, RangeStream, ReadMeter, Request as StoreRequest,
-    Response as StoreResponse, check,
+    Identity, Operation, Request as StoreRequest, Response as StoreResponse, check,
 };
-use futures_util::stream;
 use tonic::{Code, Status};
 
 use super::grpc::{
@@ -37,7 +35,8 @@ impl KvService {
             "Range" => {
                 let request: pb::RangeRequest = request::read_message(body).await?;
                 *keys = CallKeys::new(&request.key, &request.range_end);
-                read::read_body(&self.0, caller, &request).await
+                let identity = self.admit_range(caller, &request).await?;
+                read::read_body(&self.0, caller, &identity, &request).await
             }
             "RangeStream" => Box::pin(self.range_stream(caller, body)).await,
             "Put" => {
@@ -58,7 +57,8 @@ impl KvService {
                 if check::is_read_only(&request) {
                     // Reads that wait for their turn must not keep writes waiting.
                     drop(write_permit);
-                    return read::read_body(&self.0, caller, &request).await;
+                    let identity = self.admit_read_txn(caller, &request).await?;
+                    return read::read_body(&self.0, caller, &identity, &request).await;
                 }
                 // The write has been applied, so its response is sent whatever its size.
                 ResponseBody::message(self.write_txn(caller, request).await?)
@@ -76,7 +76,26 @@ impl KvService {
         caller: &Caller,
         request: pb::RangeRequest,
     ) -> Result<pb::RangeResponse, Status> {
-        read::read_message(&self.0, caller, request).await
+        let identity = self.admit_range(caller, &request).await?;
+        read::read_message(&self.0, caller, &identity, request).await
+    }
+
+    /// The steps before a range is read, in etcd's order.
+    async fn admit_range(
+        &self,
+        caller: &Caller,
+        request: &pb::RangeRequest,
+    ) -> Result<Identity, Status> {
+        let Self(server) = self;
+        if !request.serializable && server.is_learner() {
+            return Err(errors::NOT_SUPPORTED_FOR_LEARNER.into());
+        }
+
+        check::range(request).map_err(to_status)?;
+        if !request.serializable {
+            server.ensure_linearizable().await?;
+        }
+        server.authorize(caller, Operation::Range(request)).await
     }
 
     async fn range_stream(
@@ -92,19 +111,7 @@ impl KvService {
         }
 
         let identity = server.authorize(caller, Operation::Range(&request)).await?;
-        let chunk_bytes = server.config.max_request_bytes;
-        let chunks = server.reader.range_stream(&request, chunk_bytes);
-        let chunks = chunks.map_err(|error| server.read_error_status(error))?;
-
-        let read = Arc::new(StreamedRead {
-            server: server.clone(),
-            caller: caller.clone(),
-            identity: identity.for_open_stream(),
-            request,
-        });
-        let next_chunk = move |chunks| next_chunk(read.clone(), chunks);
-        let chunks = stream::try_unfold(chunks, next_chunk);
-        Ok(ResponseBody::messages(chunks))
+        read::stream_range(server, caller, identity, request)
     }
 
     pub(crate) async fn put(
@@ -145,10 +152,24 @@ impl KvService {
         request: pb::TxnRequest,
     ) -> Result<pb::TxnResponse, Status> {
         if check::is_read_only(&request) {
-            read::read_message(&self.0, caller, request).await
+            let identity = self.admit_read_txn(caller, &request).await?;
+            read::read_message(&self.0, caller, &identity, request).await
         } else {
             self.write_txn(caller, request).await
         }
+    }
+
+    async fn admit_read_txn(
+        &self,
+        caller: &Caller,
+        request: &pb::TxnRequest,
+    ) -> Result<Identity, Status> {
+        let Self(server) = self;
+        check::txn(request, server.config.max_txn_ops).map_err(to_status)?;
+        if !check::is_serializable(request) {
+            server.ensure_linearizable().await?;
+        }
+        server.authorize(caller, Operation::Txn(request)).await
     }
 
     async fn write_txn(
@@ -200,46 +221,4 @@ fn map_recursion_limit(status: Status) -> Status {
         true => errors::TOO_MANY_OPS.into(),
         false => status,
     }
-}
-
-/// A streamed range, whose permission is checked for each chunk.
-struct StreamedRead {
-    server: Arc<Server>,
-    caller: Caller,
-    identity: Identity,
-    request: pb::RangeRequest,
-}
-
-/// Reads the next chunk on a blocking thread. Called when the client has read the previous one.
-async fn next_chunk(
-    streamed: Arc<StreamedRead>,
-    mut chunks: RangeStream,
-) -> Result<Option<(pb::RangeStreamResponse, RangeStream)>, Status> {
-    let StreamedRead {
-        server,
-        caller,
-        identity,
-        request,
-    } = &*streamed;
-
-    let attempt = move |meter: &ReadMeter| {
-        let chunk = chunks.next_within(meter);
-        (!meter.is_exceeded()).then(|| (chunk, chunks.clone()))
-    };
-    let places = &server.client_of(caller).places;
-    let (chunk, chunks) = server.reads.run(places, Box::new(attempt)).await?;
-    let Some(chunk) = chunk else {
-        return Ok(None);
-    };
-
-    server.confirm_read(caller, identity, Operation::Range(request))?;
-    let mut range = chunk.map_err(|error| server.read_error_status(error))?;
-    if let Some(pinned) = range.header {
-        range.header = Some(server.header(pinned.revision));
-    }
-
-    let response = pb::RangeStreamResponse {
-        range_response: Some(range),
-    };
-    Ok(Some((response, chunks)))
 }

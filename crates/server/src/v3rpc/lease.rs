@@ -1,12 +1,10 @@
 //! Service `etcdserverpb.Lease`.
 
-use std::{collections::HashMap, pin::Pin, sync::Arc};
+use std::{pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use catena_api::{errors, etcd::etcdserverpb as pb};
-use catena_store::{
-    LeaseView, Operation, ReadMeter, Request as StoreRequest, Response as StoreResponse,
-};
+use catena_store::{Identity, Operation, Request as StoreRequest, Response as StoreResponse};
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
@@ -16,7 +14,12 @@ use super::grpc::{
     request::{self, MessageStream},
     response::{self, ResponseBody},
 };
-use crate::{auth::Caller, server::Server, write::unexpected_response};
+use crate::{
+    auth::Caller,
+    read::{self, TimeToLive},
+    server::Server,
+    write::unexpected_response,
+};
 
 /// The longest allowed TTL, in seconds.
 const TTL_SECS_MAX: i64 = 9_000_000_000;
@@ -46,14 +49,16 @@ impl LeaseService {
                     .await?,
             ),
             "LeaseKeepAlive" => Ok(self.lease_keep_alive(caller, body)),
-            "LeaseTimeToLive" => ResponseBody::message(
-                self.lease_time_to_live(caller, request::read_message(body).await?)
-                    .await?,
-            ),
-            "LeaseLeases" => ResponseBody::message(
-                self.lease_leases(caller, request::read_message(body).await?)
-                    .await?,
-            ),
+            "LeaseTimeToLive" => {
+                let request = request::read_message(body).await?;
+                let (identity, found) = self.find_time_to_live(caller, request).await?;
+                read::read_body(&self.0, caller, &identity, &found).await
+            }
+            "LeaseLeases" => {
+                let request: pb::LeaseLeasesRequest = request::read_message(body).await?;
+                let identity = self.0.authorize(caller, Operation::ListLeases).await?;
+                read::read_body(&self.0, caller, &identity, &request).await
+            }
             method => Err(Status::unimplemented(format!("unknown method {method}"))),
         }
     }
@@ -118,49 +123,41 @@ impl LeaseService {
         caller: &Caller,
         request: pb::LeaseTimeToLiveRequest,
     ) -> Result<pb::LeaseTimeToLiveResponse, Status> {
+        let (identity, found) = self.find_time_to_live(caller, request).await?;
+        read::read_message(&self.0, caller, &identity, found).await
+    }
+
+    async fn find_time_to_live(
+        &self,
+        caller: &Caller,
+        request: pb::LeaseTimeToLiveRequest,
+    ) -> Result<(Identity, TimeToLive), Status> {
         let Self(server) = self;
-        server.authorize(caller, Operation::Inspect).await?;
+        let identity = server.authorize(caller, Operation::Inspect).await?;
 
-        let remaining = server.lease_remaining_secs(request.id).await?;
-        let mut response = pb::LeaseTimeToLiveResponse {
-            id: request.id,
-            ttl: -1,
-            ..Default::default()
-        };
-
-        if let Some(remaining) = remaining
+        let mut found = TimeToLive::default();
+        found.response.id = request.id;
+        found.response.ttl = -1;
+        if let Some(remaining) = server.lease_remaining_secs(request.id).await?
             && let Some(granted_ttl) = server.find_granted_ttl(request.id).await?
         {
-            response.ttl = remaining;
-            response.granted_ttl = granted_ttl;
+            found.response.ttl = remaining;
+            found.response.granted_ttl = granted_ttl;
             if request.keys {
-                response.keys = server.read_lease_keys(caller, request.id).await?;
-                let operation = Operation::ListLeaseKeys(&response.keys);
-                server.authorize(caller, operation).await?;
+                found.keys = server.reader.lease_keys(request.id);
+                server.authorize_lease_keys(caller, &found.keys).await?;
             }
         }
-        response.header = Some(server.header(server.reader.revision()));
-        Ok(response)
+        Ok((identity, found))
     }
 
     pub(crate) async fn lease_leases(
         &self,
         caller: &Caller,
-        _request: pb::LeaseLeasesRequest,
+        request: pb::LeaseLeasesRequest,
     ) -> Result<pb::LeaseLeasesResponse, Status> {
-        let Self(server) = self;
-        server.authorize(caller, Operation::ListLeases).await?;
-
-        let shared = server.clone();
-        let attempt = move |meter: &ReadMeter| {
-            let is_within_limit = meter.visit_keys(shared.reader.lease_count());
-            is_within_limit.then(|| shared.leases_by_deadline())
-        };
-        let places = &server.client_of(caller).places;
-        let leases = server.reads.run(places, Box::new(attempt)).await?;
-
-        let header = Some(server.header(server.reader.revision()));
-        Ok(pb::LeaseLeasesResponse { header, leases })
+        let identity = self.0.authorize(caller, Operation::ListLeases).await?;
+        read::read_message(&self.0, caller, &identity, request).await
     }
 }
 
@@ -184,29 +181,6 @@ impl Server {
             self.ensure_linearizable().await?;
         }
         Ok(self.reader.lease_ttl_secs(id))
-    }
-
-    async fn read_lease_keys(&self, caller: &Caller, id: i64) -> Result<Vec<Bytes>, Status> {
-        let keys = self.reader.lease_keys(id);
-        let attempt = move |meter: &ReadMeter| {
-            let is_within_limit = meter.visit_keys(keys.iter().len());
-            is_within_limit.then(|| keys.iter().map(Bytes::copy_from_slice).collect())
-        };
-        self.reads
-            .run(&self.client_of(caller).places, Box::new(attempt))
-            .await
-    }
-
-    fn leases_by_deadline(&self) -> Vec<pb::LeaseStatus> {
-        let mut leases = self.reader.leases();
-        // The lessor only determines the order: it learns of grants and revocations after their
-        // clients were answered. A lease that it does not know yet was just granted.
-        if let Some(ids) = self.lessor.by_deadline() {
-            let order: HashMap<i64, usize> = ids.into_iter().zip(0..).collect();
-            leases.sort_by_cached_key(|lease| order.get(&lease.id).copied().unwrap_or(usize::MAX));
-        }
-        let to_status = |lease: LeaseView| pb::LeaseStatus { id: lease.id };
-        leases.into_iter().map(to_status).collect()
     }
 }
 

@@ -31,6 +31,9 @@ use crate::{
 /// it is locked, so there must be few.
 const JOIN_REVISIONS_MAX: usize = 32;
 
+/// Number of revisions from which the hub guesses whether a watch wants most recent events.
+const SAMPLE_REVISIONS: usize = 4;
+
 /// The synced watchers and the recent events.
 pub(crate) struct Hub {
     /// Revision of the newest published state.
@@ -221,11 +224,9 @@ impl Hub {
         interval: &Interval,
         from: i64,
     ) -> Option<(Vec<Arc<EventBatch>>, i64)> {
-        let (first, _) = self.recent(from, 1)?;
-        let first_event = first.first().and_then(|batch| batch.event(0));
-        let is_busy = first_event.is_some_and(|event| interval.contains(event.key()));
-        let is_near = self.revision - from < JOIN_REVISIONS_MAX as i64;
-        if !is_busy && !is_near {
+        let (sample, _) = self.recent(from, SAMPLE_REVISIONS)?;
+        let mut first_events = sample.iter().filter_map(|batch| batch.event(0));
+        if !first_events.all(|event| interval.contains(event.key())) {
             return None;
         }
         self.recent(from, CHUNK_REVISIONS_MAX)

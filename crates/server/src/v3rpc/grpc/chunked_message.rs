@@ -27,6 +27,7 @@ const FIELD_HEADER_LEN_MAX: usize = 2 * 10;
 
 // Field numbers in etcd's rpc.proto.
 const RANGE_KVS: u32 = 2;
+const STREAM_RANGE: u32 = 1;
 const TXN_RESPONSES: u32 = 3;
 const OP_RANGE: u32 = 1;
 const OP_TXN: u32 = 4;
@@ -43,7 +44,9 @@ pub(crate) struct ChunkedMessage {
 /// A message that can be encoded in chunks.
 pub(crate) trait EncodeChunks: Message + Default {
     /// Appends the encoded message.
-    fn encode_chunks(self, chunks: &mut ChunkedMessage);
+    fn encode_chunks(self, chunks: &mut ChunkedMessage) {
+        chunks.put(&self);
+    }
 }
 
 impl ChunkedMessage {
@@ -134,6 +137,18 @@ impl EncodeChunks for pb::RangeResponse {
         chunks.put(&end);
     }
 }
+
+impl EncodeChunks for pb::RangeStreamResponse {
+    fn encode_chunks(self, chunks: &mut ChunkedMessage) {
+        if let Some(range) = self.range_response {
+            chunks.put_nested(STREAM_RANGE, range);
+        }
+    }
+}
+
+impl EncodeChunks for pb::LeaseLeasesResponse {}
+
+impl EncodeChunks for pb::LeaseTimeToLiveResponse {}
 
 impl EncodeChunks for pb::TxnResponse {
     fn encode_chunks(mut self, chunks: &mut ChunkedMessage) {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::{BufMut, Bytes, BytesMut};
-use futures_util::{Stream, StreamExt, stream::BoxStream};
+use futures_util::{StreamExt, stream::BoxStream};
 use http::{HeaderMap, HeaderValue, Response, Version, header::CONTENT_TYPE};
 use hyper::body::{Body, Frame, SizeHint};
 use prost::Message;
@@ -78,13 +78,6 @@ impl ResponseBody {
     /// A unary response.
     pub(crate) fn message(message: impl Message) -> Result<Self, Status> {
         encode_messages(&[message]).map(Self::Message)
-    }
-
-    /// A stream of messages.
-    pub(crate) fn messages<M: Message>(
-        messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
-    ) -> Self {
-        Self::Messages(messages.map(|message| encode_messages(&[message?])).boxed())
     }
 }
 
@@ -169,8 +162,12 @@ mod tests {
 
     #[tokio::test]
     async fn failed_stream_ends_with_its_status() {
-        let messages = [Ok(put()), Ok(put()), Err(Status::cancelled("why"))];
-        let answer = ResponseBody::messages(stream::iter(messages));
+        let messages = [
+            Ok(framed().into()),
+            Ok(framed().into()),
+            Err(Status::cancelled("why")),
+        ];
+        let answer = ResponseBody::Messages(stream::iter(messages).boxed());
         let collected = answer.collect().await.unwrap();
         let trailers = collected.trailers().cloned().unwrap();
         assert_eq!(trailers[Status::GRPC_STATUS], "1");
