@@ -26,7 +26,7 @@ use super::{
         interceptor::{self, Call, MeteredRequest, MeteredResponse, WritePermit},
         request::read_message,
         response::{ResponseBody, respond},
-        rpc_table::{self, Access, Kind, RPCS, Rpc, Service},
+        rpc_table::{self, Access, RPCS, Rpc, Service},
     },
     health::HealthService,
     kv::KvService,
@@ -155,8 +155,8 @@ impl Services {
         }
     }
 
-    /// The token may be so new that this member has not applied it. A stream keeps its client for a
-    /// long time, so the member catches up first.
+    /// The token may be so new that this member has not applied it. So the member catches up first,
+    /// if the call needs the token.
     async fn client_of_unknown_token(
         &self,
         rpc: &Rpc,
@@ -164,7 +164,7 @@ impl Services {
         connection: &ClientConnection,
     ) -> Arc<Client> {
         let server = &self.server;
-        if rpc.kind == Kind::BidiStream && server.leader().is_some() {
+        if !matches!(rpc.access, Access::Open) && server.leader().is_some() {
             let _caught_up = server.ensure_linearizable().await;
         }
         let client = connection.client(server, caller);

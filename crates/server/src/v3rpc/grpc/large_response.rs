@@ -128,7 +128,9 @@ async fn drop_when_slow(
             server.metrics.count_rejection(RejectReason::ResponseBytes);
             tracing::warn!(
                 remote = client.id.address,
+                user = client.id.user,
                 bytes_per_sec,
+                bytes_per_sec_min = BYTES_PER_SEC_MIN,
                 "response dropped: the client does not read it"
             );
             return;
