@@ -7,6 +7,7 @@ use catena_app::module::{built_in, table};
 use catena_registry::{
     Discovery, Instance, Override, Registry, ServiceName, discover::UnreadableKey,
 };
+use catena_util::task::try_join_all;
 
 use super::{
     overrides, prefixes,
@@ -93,12 +94,21 @@ pub(crate) async fn run(registry: &Registry, command: Command) -> Result<()> {
     }
 }
 
+/// The most services that `ls` reads at the same time.
+const CONCURRENT_SERVICES_MAX: usize = 16;
+
 async fn services(registry: &Registry) -> Result<()> {
     let listing = registry.listing().await?;
+    let mut snapshots = Vec::new();
+    for group in listing.services.chunks(CONCURRENT_SERVICES_MAX) {
+        snapshots
+            .extend(try_join_all(group.iter().map(|service| registry.instances(service))).await?);
+    }
+
     let mut rows = vec![["SERVICE", "INSTANCES", "VERSIONS"].map(str::to_owned)];
     let (mut has_versions, mut warnings) = (false, Vec::new());
-    for service in &listing.services {
-        let instances = registry.instances(service).await?.instances;
+    for (service, snapshot) in listing.services.iter().zip(snapshots) {
+        let instances = snapshot.instances;
         warnings.extend(clash(service, &instances));
         warnings.extend(local_address(service, &instances));
         let versions = instances.iter().map(|instance| instance.version.as_str());

@@ -23,6 +23,9 @@ use crate::{
     },
 };
 
+/// The most services that are read at the same time. One by one, a slow store would take minutes.
+const CONCURRENT_SERVICES_MAX: usize = 16;
+
 /// The services of all layouts, and the keys that discovery cannot read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -144,14 +147,16 @@ impl Lister<'_> {
         services.extend(searched.services);
         unreadable.extend(searched.unreadable);
 
-        for service in &services {
-            unreadable.extend(self.unreadable(service).await?);
+        let services = Vec::from_iter(services);
+        for group in services.chunks(CONCURRENT_SERVICES_MAX) {
+            let reads = Vec::from_iter(group.iter().map(|service| self.unreadable(service)));
+            unreadable.extend(try_join_all(reads).await?.into_iter().flatten());
         }
 
         unreadable.sort();
         unreadable.dedup_by(|a, b| a.key == b.key);
         Ok(Listing {
-            services: services.into_iter().collect(),
+            services,
             unreadable,
             is_complete: searched.is_complete,
         })
