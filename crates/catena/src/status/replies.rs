@@ -25,6 +25,10 @@ impl Reply {
         }
     }
 
+    fn has_restore_conflict(&self) -> bool {
+        matches!(&self.contact, Contact::Answers(answer) if answer.progress.has_restore_conflict)
+    }
+
     fn is_at_url_of(&self, member: &pb::Member) -> bool {
         let is_same = |url: &String| url.trim_end_matches('/') == self.url.trim_end_matches('/');
         member.client_urls.iter().any(is_same)
@@ -117,10 +121,13 @@ fn find_split(replies: &[Reply]) -> Option<[String; 2]> {
 /// The reply of a member, or else the failure at one of its URLs.
 pub(super) fn find<'a>(replies: &'a [Reply], member: &pb::Member) -> Option<&'a Reply> {
     let own = replies.iter().find(|reply| reply.id() == Some(member.id));
+    // A restore can give the member at that URL another id.
+    let may_stand_in = |reply: &&Reply| reply.id().is_none() || reply.has_restore_conflict();
     own.or_else(|| {
         replies
             .iter()
-            .find(|reply| reply.id().is_none() && reply.is_at_url_of(member))
+            .filter(may_stand_in)
+            .find(|reply| reply.is_at_url_of(member))
     })
 }
 
@@ -228,6 +235,22 @@ mod tests {
             assert_eq!(state.stray_endpoints.len(), strays, "{state:?}");
             assert_eq!(state.split.is_some(), is_split, "{state:?}");
         }
+    }
+
+    #[test]
+    fn restored_member_with_a_conflict_is_found_under_its_old_id() {
+        let mut answer = Answer {
+            id: Some(9),
+            ..Answer::default()
+        };
+        answer.progress.has_restore_conflict = true;
+        let replies = [Reply {
+            contact: Contact::Answers(answer),
+            ..fails("url2")
+        }];
+
+        assert!(find(&replies, &member(2)).is_some());
+        assert!(find(&replies, &member(1)).is_none());
     }
 
     #[test]

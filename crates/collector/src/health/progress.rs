@@ -12,7 +12,7 @@ const CHECK_DISK: &str = "check its disk, for example with `dmesg` and `iostat -
 const CHECK_LAG: &str = "read its log, and check its disk and its link to the leader";
 const START_OTHERS: &str = "start all other members, and check that they reach this one: it needs \
     the lost entries from them (docs/store/rollbacks.md)";
-const CHOOSE_DATA: &str = "stop the side whose data you do not want, and rebuild its members \
+const CHOOSE_DATA: &str = "stop the side whose data you do not want, and replace its members \
     (docs/store/rollbacks.md)";
 const OPEN_PORT: &str = "check that it reaches the peer port of the leader";
 
@@ -25,7 +25,8 @@ pub struct Progress {
     lag_entries: f64,
     is_leader_unreachable: bool,
     lacks_lost_entries: bool,
-    has_restore_conflict: bool,
+    /// Whether it was restored, and members from before the restore are running.
+    pub has_restore_conflict: bool,
     /// The seconds since it returned with an earlier state of its disk.
     pub(super) rollback_seconds: Option<f64>,
 }

@@ -42,7 +42,9 @@ impl Cluster {
         let found = listed.header.unwrap_or_default().cluster_id;
         ensure!(
             found == self.id,
-            "the endpoints belong to cluster {found:x}, the data directory to cluster {:x}",
+            "the endpoints belong to cluster {found:x}, the data directory to cluster {:x}: \
+             correct --endpoints; or, to give up data that was restored here, move the data \
+             directory away, and add --peer-urls",
             self.id
         );
         Ok(listed.members)
