@@ -131,6 +131,12 @@ impl Server {
 
     async fn renew_locally(&self, ids: &[i64]) -> Result<Ttls, LeaderCallError> {
         let term = self.confirm_leadership().await?;
+
+        // The following steps can wait for writes, and no lease may expire meanwhile.
+        let received = self.runtime.clock.now();
+        for &id in ids {
+            self.lessor.renew(received, id);
+        }
         self.clear_checkpoints(term, ids).await?;
 
         let began = self.runtime.clock.now();

@@ -253,7 +253,9 @@ impl Lessor {
         }
     }
 
-    /// Renews a lease: sets its deadline to now + TTL.
+    /// Renews a lease: sets its deadline to now + TTL. The deadline also moves if a checkpoint delays
+    /// the answer. Otherwise, with slow writes, the next checkpoint would always be due first, and
+    /// the lease would expire.
     pub(crate) fn renew(&self, now: Duration, id: i64) -> Renewal {
         let mut guard = self.primary.lock();
         let Some(primary) = guard.as_mut() else {
@@ -266,25 +268,24 @@ impl Lessor {
             return Renewal::Unknown;
         };
 
-        match timer.checkpoint {
-            _ if timer.deadline <= now => Renewal::Expired,
+        if timer.deadline <= now {
+            return Renewal::Expired;
+        }
+
+        let checkpoint_delay = timer.ttl.mul_f64(CHECKPOINT_DELAY_SHARE);
+        timer.deadline = now + timer.ttl;
+        timer.checkpoint_at = now + checkpoint_delay.max(CHECKPOINT_INTERVAL_MIN);
+        let renewed = *timer;
+        if renewed.is_due_before_check() {
+            primary.insert(id, renewed);
+        }
+
+        match renewed.checkpoint {
             CheckpointState::Pending { until } if until > now => Renewal::CheckpointPending,
             CheckpointState::Pending { .. } | CheckpointState::Stored => {
                 Renewal::MustClearCheckpoint
             }
-            CheckpointState::None => {
-                timer.deadline = now + timer.ttl;
-                timer.checkpoint_at = now
-                    + timer
-                        .ttl
-                        .mul_f64(CHECKPOINT_DELAY_SHARE)
-                        .max(CHECKPOINT_INTERVAL_MIN);
-                let renewed = *timer;
-                if renewed.is_due_before_check() {
-                    primary.insert(id, renewed);
-                }
-                Renewal::Renewed(renewed.ttl.as_secs() as i64)
-            }
+            CheckpointState::None => Renewal::Renewed(renewed.ttl.as_secs() as i64),
         }
     }
 

@@ -170,6 +170,22 @@ fn pending_checkpoint_delays_a_renewal() {
     assert_eq!(lessor.renew(after(5.0), 1), Renewal::MustClearCheckpoint);
 }
 
+/// F6
+#[test]
+fn renewal_that_waits_for_a_slow_checkpoint_keeps_its_lease() {
+    let lessor = primary(&[lease(1, 10, 0)]);
+    let checkpoints = lessor.due_checkpoints(after(7.0), after(14.0), 9);
+    assert_eq!(lessor.renew(after(9.0), 1), Renewal::CheckpointPending);
+
+    lessor.checkpoints_stored(&checkpoints);
+    let obsolete = lessor.checkpointed(after(9.5), &[1]);
+    assert_eq!(lessor.due_checkpoints(after(10.0), after(17.0), 9), []);
+    assert!(lessor.expired(after(12.0), 9).is_empty());
+
+    lessor.checkpoints_cleared(&obsolete);
+    assert_eq!(lessor.renew(after(12.0), 1), Renewal::Renewed(10));
+}
+
 #[test]
 fn leases_renewed_in_time_are_never_checkpointed() {
     let lessor = primary(&[lease(1, 60, 0)]);
