@@ -130,6 +130,7 @@ mod tests {
         })
     }
 
+    /// F6
     #[tokio::test(start_paused = true)]
     async fn silence_does_not_lengthen_the_timeout() {
         let mut hedge = hedge(&[60_000; 40]);

@@ -34,6 +34,7 @@ fn problems(checks: &[Check]) -> Vec<String> {
     problems.map(line).collect()
 }
 
+/// F6
 #[test]
 fn slow_store_is_a_warning() {
     let state = StoreState {

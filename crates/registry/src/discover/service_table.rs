@@ -703,6 +703,7 @@ mod tests {
         assert_eq!(table.key_count(Area::Plain), 0);
     }
 
+    /// F5
     #[test]
     fn application_data_is_counted_but_not_kept() {
         let mut table = table();

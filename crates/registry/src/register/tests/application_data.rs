@@ -27,6 +27,7 @@ async fn store_with_data(count: usize) -> Arc<FakeStore> {
     kv.0
 }
 
+/// F5
 #[tokio::test(start_paused = true)]
 async fn discovery_reads_application_data_once_and_in_pages() {
     let store = store_with_data(1000).await;
@@ -51,6 +52,7 @@ async fn discovery_reads_application_data_once_and_in_pages() {
     assert!((1..250).contains(&keys), "{keys}");
 }
 
+/// F5
 #[tokio::test(start_paused = true)]
 async fn another_history_is_noticed_among_application_data() {
     for (key, other) in [("user/node-1", "user/node-2"), ("other", "user/node-2")] {
@@ -71,6 +73,7 @@ async fn another_history_is_noticed_among_application_data() {
     }
 }
 
+/// F5
 #[tokio::test(start_paused = true)]
 async fn listing_reads_each_unrelated_key_once_at_one_revision() {
     const KEYS: usize = 7000;

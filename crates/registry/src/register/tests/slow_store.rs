@@ -13,6 +13,7 @@ use crate::{Discovery, Layout, RegisterOptions};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
+/// F6
 #[tokio::test(start_paused = true)]
 async fn instance_registers_in_a_slow_store_with_one_lease() {
     for availability in [Availability::Delayed, Availability::DelayedTxns] {
@@ -44,6 +45,7 @@ async fn instance_registers_in_a_slow_store_with_one_lease() {
     }
 }
 
+/// F6
 #[tokio::test(start_paused = true)]
 async fn registration_stays_when_the_store_becomes_slow() {
     let store = FakeStore::new();
@@ -59,6 +61,7 @@ async fn registration_stays_when_the_store_becomes_slow() {
     assert_eq!(store.granted(), 1);
 }
 
+/// F6
 #[tokio::test(start_paused = true)]
 async fn discovery_follows_a_slow_store_without_repeating_its_reads() {
     let store = FakeStore::new();
