@@ -261,10 +261,12 @@ async fn ctl_config_manages_gray_rules_and_schemas(f: &Fixture<'_>) -> Result<()
 }
 
 async fn ctl_clients_needs_catena_and_an_administrator(f: &Fixture<'_>) -> Result<()> {
-    let endpoints = format!("--endpoints={}", f.cluster.endpoints());
-    let clients = |flag| catena()?.run(&["ctl", "clients", &endpoints, flag]);
+    let clients = |login: &str| {
+        let endpoints = f.cluster.endpoints().replace("://", &format!("://{login}"));
+        catena()?.run(&["ctl", "clients", "--endpoints", &endpoints])
+    };
     if !f.cluster.setup.target.is_catena() {
-        let refusal = clients("--json")?.err()?;
+        let refusal = clients("")?.err()?;
         ensure!(refusal.contains("needs Catena's store"), "{refusal}");
         return Ok(());
     }
@@ -278,12 +280,12 @@ async fn ctl_clients_needs_catena_and_an_administrator(f: &Fixture<'_>) -> Resul
     ] {
         f.ok(&Vec::from_iter(command.split(' ')))?;
     }
-    for flag in ["--json", "--user=shop:secret"] {
-        let refusal = clients(flag)?.err()?;
+    for login in ["", "shop:secret@"] {
+        let refusal = clients(login)?.err()?;
         ensure!(refusal.contains("the role `root`"), "{refusal}");
     }
 
-    let listed = clients("--user=root:secret")?.ok()?;
+    let listed = clients("root:secret@")?.ok()?;
     let shop = listed.lines().find(|line| line.starts_with("shop "));
     let cells = Vec::from_iter(shop.unwrap_or_default().split_whitespace());
     ensure!(
