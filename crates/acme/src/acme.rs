@@ -32,6 +32,9 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after the store has failed, which also limits the lines in the log.
 const STORE_PAUSE: Duration = Duration::from_secs(5);
 
+/// How long an unexpected challenge waits for its order. A wrong answer would fail the order.
+const WATCH_LAG: Duration = Duration::from_secs(1);
+
 /// Converts the name or the URL of a CA to the URL of its directory. The error is a text, as for
 /// all parsers of settings.
 pub fn directory_url(text: &str) -> Result<String, String> {
@@ -144,7 +147,9 @@ impl Acme {
         let is_due = decide::is_due(stored.issued.as_ref(), now());
         let is_likely = has_order || (is_due && self.has_host(host));
         if !is_likely {
-            return None;
+            // After a pause of this process, neither the route nor its order may have arrived yet.
+            tokio::time::sleep(WATCH_LAG).await;
+            return self.view.get(host).order.response_to(token);
         }
 
         let order = self.view.records.order(host).await.ok()??;
