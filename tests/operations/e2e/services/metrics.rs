@@ -110,8 +110,9 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
     wait_until("the limit applies", PROPAGATION_TIMEOUT, refused).await?;
 
     // These metrics appear last: after the gateway has exchanged its usage with the other gateways,
-    // and after the first measurements of the order service.
+    // after its second check of Redis, and after the first measurements of the order service.
     let late = [
+        "setting_failing",
         "policy_limit_gateways",
         "queue_lag",
         "queue_dead_letters",
