@@ -282,7 +282,7 @@ async fn services_survive_the_kill_of_any_store_member(f: &mut Fixture<'_>) -> R
 }
 
 /// F6
-async fn services_become_ready_on_a_slow_store(f: &mut Fixture<'_>) -> Result<()> {
+async fn services_become_ready_on_a_slow_store(f: &Fixture<'_>) -> Result<()> {
     let proxy = SlowProxy::start(&f.cluster.endpoints()).await?;
     let _up = Up::start(&["--etcd", &proxy.url]).await?;
 
