@@ -44,9 +44,15 @@ pub(crate) struct SqlQueue {
 
 impl SqlQueue {
     pub(crate) async fn connect(url: &str, options: &Options) -> Result<Self, String> {
-        let database = Database::connect(url, &TABLES)
+        let mut database = Database::connect(url, &TABLES)
             .await
             .map_err(|error| error.cause())?;
+        if database.has_single_writer() {
+            // The relay and the consumers share one connection. On a slow disk, a consumer that gave
+            // up waiting would leave its group and join it again, which takes even more writes.
+            database = database.patient();
+        }
+
         let tasks = Tasks::default();
         if let Some(retention) = options.retention {
             let (lease, compete) =
@@ -291,5 +297,25 @@ impl Queue for SqlQueue {
 
     fn database(&self) -> Option<&Database> {
         Some(&self.database)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn writer_waits_for_a_slow_transaction_of_its_process() {
+        let dir = tempfile::tempdir().unwrap();
+        let url = format!("sqlite:{}/queue.db", dir.path().display());
+        let queue = SqlQueue::connect(&url, &Options::default()).await.unwrap();
+
+        let transaction = queue.database.begin().await.unwrap();
+        let slow_commit = async {
+            tokio::time::sleep(std::time::Duration::from_millis(1500)).await;
+            transaction.commit().await
+        };
+        let messages = [Message::new("topic", "key", "payload")];
+        tokio::try_join!(slow_commit, queue.publish(&messages)).unwrap();
     }
 }
