@@ -17,7 +17,8 @@ use tonic::Request;
 
 use crate::UserClient;
 
-/// A user in responses. A missing age is `null`, since 0 is a valid age.
+/// A user in responses. A missing age is `null`, since 0 is a valid age. A missing email address is
+/// empty, so that the field is always a string.
 #[derive(Debug, Serialize)]
 pub(super) struct UserBody {
     id: i64,
@@ -45,7 +46,7 @@ pub(super) async fn create(
     let mut body = body.fields()?;
     let request = CreateUserRequest {
         name: body.text(&fields::NAME),
-        email: body.text(&fields::EMAIL),
+        email: body.optional_text(&fields::EMAIL),
         age: body.integer(&fields::age(0)),
     };
     body.finish()?;
@@ -102,7 +103,7 @@ pub(super) async fn update(
     let request = UpdateUserRequest {
         id,
         name: body.text(&fields::NAME),
-        email: body.text(&fields::EMAIL),
+        email: body.optional_text(&fields::EMAIL),
         age: body.integer(&fields::age(0)),
     };
 
@@ -115,7 +116,7 @@ pub(super) async fn update(
     Ok(Success::new(user.into()))
 }
 
-/// `PATCH /users/{id}`: changes the given fields. `null` removes the age.
+/// `PATCH /users/{id}`: changes the given fields. `null` removes the age or the email address.
 pub(super) async fn patch(
     State(client): State<UserClient>,
     Param(id): Param,
@@ -127,7 +128,7 @@ pub(super) async fn patch(
         id,
         clear_age: body.is_null("age"),
         name: body.changed_text(&fields::NAME),
-        email: body.changed_text(&fields::EMAIL),
+        email: body.optional_text(&fields::EMAIL),
         age: body.integer(&fields::age(0)),
     };
 

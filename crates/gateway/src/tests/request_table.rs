@@ -404,7 +404,7 @@ async fn validation_errors_name_each_field_in_the_requested_language() {
             .into_iter()
             .map(|(field, rule)| field + ":" + &rule)
             .collect();
-        assert_eq!(rules, ["name:required", "email:required", "age:integer"]);
+        assert_eq!(rules, ["name:required", "age:integer"]);
     }
 }
 

@@ -87,6 +87,17 @@ impl JsonFields {
         }
     }
 
+    /// Like [`changed_text`](Self::changed_text), for a text that can be left empty: `null` and `""`
+    /// satisfy all rules too, and both give an empty text.
+    pub fn optional_text(&mut self, field: &Field) -> Option<String> {
+        let (_, value) = self.find(field.name)?;
+        if *value == Value::Null || *value == Value::Text(String::new()) {
+            self.take(field.name);
+            return Some(String::new());
+        }
+        self.text(field)
+    }
+
     /// Reads and validates an integer. `null` counts as missing.
     pub fn integer(&mut self, field: &Field) -> Option<i64> {
         let number = match self.take(field.name) {

@@ -8,7 +8,8 @@
 //!
 //! A user and its address change in one transaction, which succeeds only if the user is unchanged
 //! since it was read and the address is free. A transaction with an unknown outcome is not sent
-//! again. If the client repeats a creation that has succeeded, the address is taken.
+//! again. If the client repeats a creation that has succeeded, the address is taken. A user without
+//! an address has no key below `emails/`.
 
 use catena_api::user::User as Message;
 use catena_client::{
@@ -40,19 +41,14 @@ impl KvTable<'_> {
 
         // Ends when the user is written, or when `next_id` finds the address taken.
         loop {
-            user.id = self.next_id(&address).await?;
+            user.id = self.next_id(address.clone()).await?;
             let key = self.user_key(user.id);
-            let insert = TxnRequest {
-                compare: vec![
-                    request::absent(address.clone()),
-                    request::absent(key.clone()),
-                ],
-                success: vec![
-                    request::put(key, encode(&user)).op(),
-                    request::put(address.clone(), user.id.to_string()).op(),
-                ],
+            let mut insert = TxnRequest {
+                compare: vec![request::absent(key.clone())],
+                success: vec![request::put(key, encode(&user)).op()],
                 failure: Vec::new(),
             };
+            take_address(&mut insert, address.clone(), user.id);
 
             if self.0.txn(insert).await?.succeeded {
                 return Ok(user);
@@ -62,10 +58,10 @@ impl KvTable<'_> {
 
     /// Takes an id, unless the address is taken. The store increments the version of a key with
     /// each put, so concurrent writers need no retries.
-    async fn next_id(&self, address: &str) -> Result<i64> {
+    async fn next_id(&self, address: Option<String>) -> Result<i64> {
         let counter = self.key("last-id");
         let increment = TxnRequest {
-            compare: vec![request::absent(address.to_owned())],
+            compare: Vec::from_iter(address.map(request::absent)),
             success: vec![
                 request::put(counter.clone(), "").op(),
                 request::get(counter).op(),
@@ -105,11 +101,11 @@ impl KvTable<'_> {
                 failure: vec![request::get(key.clone()).op()],
             };
 
-            let (from, to) = (self.address_key(&old.email), self.address_key(&new.email));
+            let from = self.address_key(&old.email);
+            let to = self.address_key(&new.email);
             if from != to {
-                update.compare.push(request::absent(to.clone()));
-                update.success.push(request::delete(from).op());
-                update.success.push(request::put(to, id.to_string()).op());
+                release_address(&mut update, from);
+                take_address(&mut update, to, id);
             }
 
             let response = self.0.txn(update).await?;
@@ -127,14 +123,12 @@ impl KvTable<'_> {
     /// Returns whether the user existed.
     pub(super) async fn delete(&self, id: i64) -> Result<bool> {
         while let Some((user, revision)) = self.read(id).await? {
-            let delete = TxnRequest {
+            let mut delete = TxnRequest {
                 compare: vec![request::modified_at(self.user_key(id), revision)],
-                success: vec![
-                    request::delete(self.user_key(id)).op(),
-                    request::delete(self.address_key(&user.email)).op(),
-                ],
+                success: vec![request::delete(self.user_key(id)).op()],
                 failure: Vec::new(),
             };
+            release_address(&mut delete, self.address_key(&user.email));
             if self.0.txn(delete).await?.succeeded {
                 return Ok(true);
             }
@@ -153,12 +147,26 @@ impl KvTable<'_> {
         self.key(&format!("ids/{id:019}"))
     }
 
-    fn address_key(&self, email: &str) -> String {
-        self.key(&format!("emails/{}", email_key(email)))
+    fn address_key(&self, email: &str) -> Option<String> {
+        email_key(email).map(|key| self.key(&format!("emails/{key}")))
     }
 
     fn key(&self, name: &str) -> String {
         format!("/users/v1/{}/{name}", self.0.namespace())
+    }
+}
+
+/// Gives an address to the user `id`. The transaction fails if another user has the address.
+fn take_address(txn: &mut TxnRequest, address: Option<String>, id: i64) {
+    if let Some(address) = address {
+        txn.compare.push(request::absent(address.clone()));
+        txn.success.push(request::put(address, id.to_string()).op());
+    }
+}
+
+fn release_address(txn: &mut TxnRequest, address: Option<String>) {
+    if let Some(address) = address {
+        txn.success.push(request::delete(address).op());
     }
 }
 

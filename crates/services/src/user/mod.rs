@@ -6,8 +6,8 @@
 //! - [`UserService`]: both as a service of `catena-app`, with a check of the database;
 //! - [`LocalUsers`]: both for callers in the same process.
 //!
-//! Ids are positive 64-bit integers, and are never reused. An email address belongs to one user;
-//! its case is ignored.
+//! Ids are positive 64-bit integers, and are never reused. An email address is optional, and belongs
+//! to one user; its case is ignored.
 
 mod cursor;
 mod grpc;

@@ -141,7 +141,7 @@ impl Module for UserModule {
         } = &*examples;
 
         let json = "-H 'content-type: application/json'";
-        let alice = r#"{"name":"Alice","email":"alice@example.com","age":30}"#;
+        let alice = r#"{"name":"Alice","age":30}"#;
         let commands = [
             format!("{curl} -X POST {gateway}/users{token} {json} -d '{alice}'"),
             format!("{curl} {gateway}/users/1{token}"),

@@ -36,7 +36,7 @@ impl SqlTable<'_> {
     }
 
     pub(super) async fn insert(&self, user: ValidatedUser) -> Result<User> {
-        let values = values![&user.name, &user.email, email_key(&user.email), user.age];
+        let values = values![&user.name, &user.email, key_column(&user.email), user.age];
         let mut session = self.0.acquire(Access::Write).await?;
         let id = session.insert(queries::CREATE, values).await;
         Ok(User {
@@ -59,7 +59,7 @@ impl SqlTable<'_> {
 
     pub(super) async fn update(&self, id: i64, changes: Changes) -> Result<Option<User>> {
         let (age, clears) = (changes.age.flatten(), changes.age == Some(None));
-        let key = changes.email.as_deref().map(email_key);
+        let key = changes.email.as_deref().map(key_column);
         let values = values![changes.name, changes.email, key, clears, age, id];
         let (update, read) = ((queries::UPDATE, values), (queries::GET, values![id]));
         let session = self.0.acquire(Access::Write).await?;
@@ -72,6 +72,12 @@ impl SqlTable<'_> {
         let mut session = self.0.acquire(Access::Write).await?;
         Ok(session.execute(queries::DELETE, values![id]).await? > 0)
     }
+}
+
+/// The value of the column `email_key`, which is unique and cannot be null. A user without an address
+/// gets a random value without `@`, so the table keeps the schema that earlier releases can use.
+fn key_column(email: &str) -> String {
+    email_key(email).unwrap_or_else(|| format!("none-{:032x}", rand::random::<u128>()))
 }
 
 /// For programs that query the table with sqlx.

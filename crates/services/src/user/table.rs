@@ -5,6 +5,7 @@ use super::User;
 /// The fields of a user after validation.
 pub(super) struct ValidatedUser {
     pub(super) name: String,
+    /// Empty if the user has no address.
     pub(super) email: String,
     pub(super) age: Option<i32>,
 }
@@ -12,6 +13,7 @@ pub(super) struct ValidatedUser {
 /// Changes to a user after validation. Fields that are `None` stay as they are.
 pub(super) struct Changes {
     pub(super) name: Option<String>,
+    /// An empty text removes the address.
     pub(super) email: Option<String>,
     /// `Some(None)` removes the age.
     pub(super) age: Option<Option<i32>>,
@@ -38,7 +40,7 @@ impl From<ValidatedUser> for Changes {
     }
 }
 
-/// The unique key of an email address, which ignores case. Addresses are ASCII.
-pub(super) fn email_key(email: &str) -> String {
-    email.to_ascii_lowercase()
+/// The unique key of an email address, if the user has one. It ignores case; addresses are ASCII.
+pub(super) fn email_key(email: &str) -> Option<String> {
+    (!email.is_empty()).then(|| email.to_ascii_lowercase())
 }

@@ -27,7 +27,7 @@ row! {
         pub id: i64,
         /// The name.
         pub name: String,
-        /// The email address, in its original case.
+        /// The email address, in its original case. Empty if the user has none.
         pub email: String,
         /// The age, if known. 0 is a valid age.
         pub age: Option<i32>,
@@ -39,7 +39,7 @@ row! {
 pub struct UserFields {
     /// The name.
     pub name: Option<String>,
-    /// The email address.
+    /// The email address. If it is missing or empty, the user has none.
     pub email: Option<String>,
     /// The age.
     pub age: Option<i64>,
@@ -50,7 +50,7 @@ pub struct UserFields {
 pub struct UserPatch {
     /// The name.
     pub name: Option<String>,
-    /// The email address.
+    /// The email address. An empty text removes it.
     pub email: Option<String>,
     /// The age. `Some(None)` removes it.
     pub age: Option<Option<i64>>,
@@ -160,7 +160,7 @@ impl UserStore {
     fn check(&self, input: UserFields) -> Result<ValidatedUser> {
         let mut checker = Checker::new();
         checker.text(&fields::NAME, input.name.as_deref());
-        checker.text(&fields::EMAIL, input.email.as_deref());
+        check_email(&mut checker, input.email.as_deref());
         checker.integer(&fields::age(self.age_min), input.age);
         checker.finish()?;
         Ok(ValidatedUser {
@@ -175,9 +175,7 @@ impl UserStore {
         if patch.name.is_some() {
             checker.text(&fields::NAME, patch.name.as_deref());
         }
-        if patch.email.is_some() {
-            checker.text(&fields::EMAIL, patch.email.as_deref());
-        }
+        check_email(&mut checker, patch.email.as_deref());
 
         let age = patch.age.flatten();
         checker.integer(&fields::age(self.age_min), age);
@@ -187,6 +185,12 @@ impl UserStore {
             email: patch.email,
             age: patch.age.map(age_to_i32).transpose()?,
         })
+    }
+}
+
+fn check_email(checker: &mut Checker, email: Option<&str>) {
+    if email.is_some_and(|email| !email.is_empty()) {
+        checker.text(&fields::EMAIL, email);
     }
 }
 

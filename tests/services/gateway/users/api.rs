@@ -1,11 +1,16 @@
 //! The user API: create, read, update, delete, list. The checks are shared by all databases.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     os::unix::fs::PermissionsExt,
     time::{Duration, Instant},
 };
 
+use rand::{
+    SeedableRng,
+    rngs::StdRng,
+    seq::{IndexedRandom, IteratorRandom},
+};
 use serde_json::{Value, json};
 
 use crate::fixture::{
@@ -29,8 +34,62 @@ fn id(response: &Response) -> i64 {
         .unwrap_or_else(|| panic!("{response:?}"))
 }
 
+/// Any number of users can be without an email address, and no two users have the same one.
+async fn check_optional_addresses(gateway: &TestGateway) {
+    let mut client = Client::connect(VERSIONS[0], gateway.address()).await;
+    let mut random = StdRng::seed_from_u64(86);
+    let emails = [
+        None,
+        Some(json!(null)),
+        Some(json!("")),
+        Some(json!("a@optional.test")),
+        Some(json!("A@optional.test")),
+        Some(json!("b@optional.test")),
+    ];
+
+    // The address of each user, by the user's path.
+    let mut users = BTreeMap::<String, String>::new();
+    for _ in 0..80 {
+        let given = emails.choose(&mut random).unwrap();
+        let mut body = json!({"name": "Bob", "age": 30});
+        if let Some(email) = given {
+            body["email"] = email.clone();
+        }
+
+        let method = *["POST", "PUT", "PATCH"].choose(&mut random).unwrap();
+        let path = match users.keys().choose(&mut random) {
+            _ if method == "POST" => "/users".to_owned(),
+            Some(path) => path.clone(),
+            None => continue,
+        };
+        let email = match given {
+            None if method == "PATCH" => users[&path].clone(),
+            _ => body["email"].as_str().unwrap_or_default().to_owned(),
+        };
+
+        let response = client.call(method, &path, Some(&body.to_string())).await;
+        let is_taken = users
+            .iter()
+            .any(|(other, taken)| *other != path && taken.eq_ignore_ascii_case(&email));
+        if is_taken && !email.is_empty() {
+            assert_eq!(response.status, 409, "{method} {body}");
+        } else {
+            assert_eq!(response.json()["data"]["email"], email, "{method} {body}");
+            users.insert(format!("/users/{}", id(&response)), email);
+        }
+    }
+
+    for (path, email) in users {
+        let stored = client.call("GET", &path, None).await;
+        assert_eq!(stored.json()["data"]["email"], email);
+        assert_eq!(client.call("DELETE", &path, None).await.status, 204);
+    }
+}
+
 /// Checks creation, updates, conflicts and deletion of a user.
 pub(crate) async fn check_user_lifecycle(gateway: &TestGateway) {
+    check_optional_addresses(gateway).await;
+
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
         let email = format!("Alice.{version:?}@example.com");

@@ -145,16 +145,17 @@ fn page() -> Value {
 
 fn new_user() -> Value {
     let age = fields::age(0);
-    let mut schema = of_fields(&[
-        ("string", &fields::NAME),
-        ("string", &fields::EMAIL),
-        ("integer", &age),
-    ]);
+    let mut schema = of_fields(&[("string", &fields::NAME), ("integer", &age)]);
     schema["properties"]["age"]["type"] = json!(["integer", "null"]);
+    schema["properties"]["email"] = json!({
+        "type": ["string", "null"],
+        "format": "email",
+        "description": "unique; null or an empty text means that the user has no address"
+    });
     schema
 }
 
-/// All fields are optional, and `null` removes the age.
+/// All fields are optional, and `null` removes the age or the email address.
 fn changes() -> Value {
     let mut schema = new_user();
     schema["required"] = json!([]);
