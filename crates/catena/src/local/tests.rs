@@ -107,7 +107,10 @@ fn preferred_port_is_taken_only_if_it_is_available() {
     let port = framework::free_port();
     let address = format!("127.0.0.1:{port}");
     let assign = |flags: &str| {
-        let mut values = values(&format!("--console-port=0 {flags}"), "");
+        let mut values = values(
+            &format!("--console-port=0 --chat-listen=127.0.0.1:0 {flags}"),
+            "",
+        );
         values.set_default("collector.listen", &address);
         let mut ports = ServicePorts::new(&values, 1, Vec::new()).unwrap();
         ports.assign(&mut values, 0).unwrap();
@@ -156,7 +159,7 @@ fn port_offset_moves_only_the_ports_that_nobody_has_set() {
         ("console.listen", 19000),
         ("collector.listen", 14318),
         ("user.listen", 7000),
-        ("chat.listen", 0),
+        ("chat.listen", 60061),
     ] {
         assert_eq!(moved.text(name), format!("127.0.0.1:{port}"));
     }

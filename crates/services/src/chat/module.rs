@@ -61,12 +61,19 @@ impl Module for ChatModule {
     fn port_flag(&self) -> Option<PortFlag> {
         Some(PortFlag {
             name: "chat-port",
-            default: 0,
-            has_fallback: false,
+            default: 50061,
+            has_fallback: true,
         })
     }
 
     fn examples(&self, examples: &mut Examples) {
+        let Examples { token, address, .. } = &*examples;
+        let message = r#"{"room":"lobby","from":"ann","text":"hi"}"#;
+        let command = format!(
+            "grpcurl -plaintext{token} -d '{message}' {address} example.ChatService/BidirectionalChat"
+        );
+        examples.commands.push(command);
+
         let page = format!("Chat page: {}/chat", examples.gateway);
         examples.pages.push(page);
     }
