@@ -371,3 +371,24 @@ fn a_store_with_tls_accepts_only_clients_with_its_certificate() {
     let refusal = stderr(&output(up(&data, port).arg("--store-tls")));
     assert!(refusal.contains("leave out --store-tls"), "{refusal}");
 }
+
+#[test]
+fn up_keeps_the_engine_of_its_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_port_range(MEMBER_PORTS);
+    for flags in [&["--members=1", "--storage-engine=sled"][..], &[]] {
+        let mut running = RunningProgram::start(up(dir.path(), port).args(flags));
+        running.wait_for("All members are ready");
+        running.signal("TERM");
+        assert_eq!(running.wait().code(), Some(0));
+    }
+
+    let refused = output(up(dir.path(), port).arg("--storage-engine=redb"));
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(error.lines().count(), 1, "{error}");
+    assert!(
+        error.contains("sled: leave out --storage-engine"),
+        "{error}"
+    );
+    assert!(refused.stdout.is_empty());
+}

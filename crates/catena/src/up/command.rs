@@ -39,10 +39,11 @@ pub(crate) struct UpOptions {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MEMBERS_MAX)))]
     pub(super) members: Option<u8>,
 
-    /// Storage engine of the members. It must be the same at every start, and has no effect with
-    /// --etcd
-    #[arg(long, value_name = "ENGINE", default_value = "redb", value_parser = ["redb", "sled"], hide_short_help = true)]
-    pub(super) storage_engine: String,
+    /// redb or sled [default: redb for new data]
+    ///
+    /// A cluster keeps the storage engine that its data was created with. A real etcd has its own.
+    #[arg(long, value_name = "ENGINE", value_parser = ["redb", "sled"], hide_possible_values = true)]
+    pub(super) storage_engine: Option<String>,
 
     /// First client port of the store
     ///
@@ -93,6 +94,10 @@ pub(crate) fn main(options: UpOptions) -> Result<ExitCode> {
             "{variable} asks for a password, which the store of `catena up` cannot have: \
              remove the variable, or use `catena server` or `catena cluster init`"
         );
+    }
+
+    if options.etcd.is_some() && options.storage_engine.is_some() {
+        crate::print_to_stderr("warning: --storage-engine has no effect with --etcd");
     }
 
     let plan = Plan::new(&options)?;

@@ -29,6 +29,7 @@
 
 mod certificate;
 mod command;
+mod engine;
 mod exit_reason;
 mod plan;
 mod ports;

@@ -13,6 +13,7 @@ use catena_runtime::{Disk, SystemDisk};
 use super::{
     UpOptions,
     certificate::DevelopmentCertificate,
+    engine,
     ports::{FIRST_PORT_FILE, member_ports, original_first_port},
     services,
     spec::{MemberSpec, ProcessSpec, ServiceSpec, StoreKind},
@@ -366,13 +367,15 @@ fn members(
             .flags
             .extend(tls.into_iter().flat_map(StoreTls::flags));
         if *store == StoreKind::Catena {
-            let engine = &options.storage_engine;
-            member.flags.push(format!("--storage-engine={engine}"));
             let audit = data_dir.join(format!("{}.audit", member.name));
             member
                 .flags
                 .push(format!("--audit-log-dir={}", audit.display()));
         }
+    }
+
+    if *store == StoreKind::Catena {
+        engine::select(&mut members, options.storage_engine.as_deref(), data_dir)?;
     }
     Ok((members, note))
 }

@@ -15,15 +15,27 @@ use catena_store::{
 };
 use tracing::info;
 
+/// The folder of the engine in a data directory.
+const ENGINE_DIR: &str = "member/snap";
+
 /// The pause before the next attempt to lock the engine.
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
+
+/// The engine with which a data directory was created; `None` if it has no data.
+pub fn stored_engine(data_dir: &Path) -> Result<Option<Engine>> {
+    let disk = Runtime::system().disk;
+    Ok(Engine::of_directory(
+        disk.as_ref(),
+        &data_dir.join(ENGINE_DIR),
+    )?)
+}
 
 /// Opens the engine in a data directory. If another process uses it, waits up to `timeout`; zero
 /// means no limit.
 pub(crate) fn open_engine(data_dir: &Path, timeout: Duration) -> Result<Arc<dyn Backend>> {
     let disk = Runtime::system().disk;
-    let dir = data_dir.join("member").join("snap");
-    let Some(engine) = Engine::of_directory(disk.as_ref(), &dir)? else {
+    let dir = data_dir.join(ENGINE_DIR);
+    let Some(engine) = stored_engine(data_dir)? else {
         bail!(
             "{} is not the data directory of a Catena member",
             data_dir.display()
