@@ -55,7 +55,7 @@ use catena_member_cli::{
     program::{self, DataCommand},
     remote_store, server, shutdown,
 };
-use catena_terminal::{print, print_to_stderr};
+use catena_terminal::{print, print_to_stderr, with_right_suggestion};
 use clap::{CommandFactory, Parser, Subcommand};
 
 /// A replicated key-value store with etcd's API, a service registry, and services that use them
@@ -171,16 +171,20 @@ fn run_command(arguments: &[String]) -> anyhow::Result<ExitCode> {
     }
 }
 
+fn parse(arguments: &[String]) -> Result<Catena, clap::Error> {
+    let words = normalize_arguments(&Catena::command(), arguments);
+    Catena::try_parse_from(&words).map_err(|error| {
+        local::misplaced_flag(arguments, &error)
+            .unwrap_or_else(|| with_right_suggestion(error, Catena::command(), &words))
+    })
+}
+
 fn run_subcommand(arguments: &[String]) -> anyhow::Result<ExitCode> {
     // Commands that start services set the language for the clients of these services later.
     Language::set_default(Language::English);
 
-    let line = Catena::try_parse_from(normalize_arguments(&Catena::command(), arguments))
-        .map_err(|error| local::misplaced_flag(arguments, &error).unwrap_or(error));
-    match line
-        .unwrap_or_else(|error| exit_with_usage_error(&error))
-        .command
-    {
+    let line = parse(arguments).unwrap_or_else(|error| exit_with_usage_error(&error));
+    match line.command {
         Command::Server | Command::Etcdctl(_) => unreachable!("`dispatch` handles this command"),
         Command::Up(options) => up::main(options),
         Command::Cluster(command) => cluster::main(&command),

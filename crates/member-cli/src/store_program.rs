@@ -7,7 +7,7 @@ use catena_etcdctl::Etcdctl;
 use catena_terminal::{
     PROGRAM,
     arguments::{exit_with_usage_error, normalize_arguments},
-    print, print_to_stderr,
+    print, print_to_stderr, with_right_suggestion,
 };
 use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
 
@@ -59,12 +59,12 @@ pub fn main() -> ExitCode {
 
 fn run_command(arguments: &[String]) -> Result<ExitCode> {
     let definition = CatenaStore::command();
-    let line = CatenaStore::try_parse_from(normalize_arguments(&definition, arguments));
-    let line = line.unwrap_or_else(|error| {
+    let words = normalize_arguments(&definition, arguments);
+    let line = CatenaStore::try_parse_from(&words).unwrap_or_else(|error| {
         if error.kind() == ErrorKind::InvalidSubcommand {
             print_to_stderr(OTHER_COMMANDS);
         }
-        exit_with_usage_error(&error)
+        exit_with_usage_error(&with_right_suggestion(error, definition.clone(), &words))
     });
 
     match line.command {

@@ -33,7 +33,7 @@ mod value;
 pub use decode::{DecodeError, decode, position, read_file, secret};
 pub use list::{list, trim};
 pub use member_url::MemberUrl;
-pub use nearest::nearest;
+pub use nearest::{nearest, suggestion};
 pub use printable::printable;
 pub use quantity::{bytes, cores, percentage, share, weight};
 pub use time::{duration, nanoseconds, rate};

@@ -117,8 +117,13 @@ impl Settings {
     pub fn with_args(self) -> Result<Self, StartError> {
         let command = self.command();
         let arguments = normalize_arguments(&command, std::env::args_os());
-        let flags = command.try_get_matches_from(arguments);
-        let flags = flags.unwrap_or_else(|error| super::parse::exit_with_usage_error(&error));
+        let flags = command
+            .try_get_matches_from(&arguments)
+            .unwrap_or_else(|error| {
+                let error =
+                    catena_terminal::with_right_suggestion(error, self.command(), &arguments);
+                super::parse::exit_with_usage_error(&error)
+            });
         self.with_sources(&variables().map_err(StartError::Setting)?, &flags)
     }
 

@@ -317,7 +317,7 @@ pub fn nearest<T: AsRef<str>>(name: &str, known: impl IntoIterator<Item = T>) ->
 
 /// The end of a message about an unknown name.
 pub(crate) fn suggest<T: AsRef<str>>(name: &str, known: impl IntoIterator<Item = T>) -> String {
-    let nearest = nearest(name, known);
+    let nearest = catena_text::suggestion(name, known);
     nearest.map_or_else(String::new, |near| {
         format!("; did you mean {}?", near.as_ref())
     })

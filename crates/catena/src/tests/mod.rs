@@ -3,3 +3,4 @@
 mod manual;
 mod reference;
 mod short_help;
+mod suggestions;

@@ -60,3 +60,11 @@ fn values_and_arguments_of_other_programs_ask_for_no_help() {
             .contains("Usage: catena run")
     );
 }
+
+#[test]
+fn up_names_both_registry_modes_and_the_engine() {
+    let text = help("catena up -h").unwrap();
+    for flag in ["\n  --etcd ", "\n  --storage-engine "] {
+        assert!(text.contains(flag), "{text}");
+    }
+}

@@ -119,7 +119,7 @@ impl de::Error for DeserializeError {
     }
 
     fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
-        let nearest = catena_text::nearest(field, "", expected.iter().copied());
+        let nearest = catena_text::suggestion(field, expected.iter().copied());
         Self {
             steps: vec![field.to_owned()],
             problem: Problem::UnknownKey(nearest),

@@ -96,7 +96,9 @@ pub fn etcdutl(arguments: &[String]) -> ExitCode {
     let arguments: Vec<OsString> = arguments.iter().map(OsString::from).collect();
     let arguments = with_command_first(&definition, &arguments);
     let parsed = definition
-        .try_get_matches_from(arguments)
+        .clone()
+        .try_get_matches_from(&arguments)
+        .map_err(|error| catena_terminal::with_right_suggestion(error, definition, &arguments))
         .and_then(|matches| Etcdutl::from_arg_matches(&matches));
     let etcdutl = match parsed {
         Ok(etcdutl) => etcdutl,

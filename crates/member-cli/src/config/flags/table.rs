@@ -54,5 +54,5 @@ pub fn nearest(name: &str) -> Option<&'static str> {
         .iter()
         .flat_map(|topic| topic.flags)
         .map(|flag| flag.name);
-    catena_text::nearest(name, "", names)
+    catena_text::suggestion(name, names)
 }
