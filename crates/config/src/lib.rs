@@ -57,6 +57,8 @@ pub use config::Config;
 #[doc(hidden)]
 #[allow(deprecated, reason = "old names still compile")]
 pub use deprecated::{Applied, Current, Expect, Invalid, Revision, SealFault, Watched};
+#[doc(hidden)]
+pub use documents::outline;
 pub use documents::{
     AppName, DOCUMENT_BYTES_MAX, DocumentName, DocumentVersion, Format, GrayMatch, GrayRule,
     Identity, Layer, LayerValue, Meta, NAME_BYTES_MAX, SHARED, is_valid_name,

@@ -10,6 +10,8 @@ mod key;
 mod layer;
 mod meta;
 mod name;
+#[doc(hidden)]
+pub mod outline;
 mod overrides;
 mod properties;
 mod unique_keys;

@@ -143,7 +143,7 @@ fn error_line(error: &config::Error, text: &str, format: config::Format) -> Opti
         Refused(violations) => &violations.first()?.path,
         _ => return None,
     };
-    super::source_text::line_of(text, format, path)
+    config::outline::line_of(text, format, path)
 }
 
 /// What a deletion removes for good.
