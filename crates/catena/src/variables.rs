@@ -1,6 +1,6 @@
 //! Warnings about environment variables, for commands that have only a few.
 
-use catena_app::module::{Setting, nearest, variables};
+use catena_app::module::{Setting, variables};
 use clap::CommandFactory;
 
 use crate::{Catena, run::settings::all_settings};
@@ -18,7 +18,7 @@ pub(crate) fn warn_about_typos(command: &str) {
         if name.starts_with("CATENA_")
             && !own.contains(&name.as_str())
             && !of_services.contains(&name)
-            && let Some(near) = nearest(&name, &own)
+            && let Some(near) = catena_text::suggestion(&name, &own)
         {
             crate::print_to_stderr(format_args!(
                 "warning: the variable {name} is not a setting, and has no effect; did you mean {near}?"

@@ -8,7 +8,7 @@ use std::{borrow::Cow, fmt, path::Path, time::Duration};
 
 use catena_text::printable;
 
-use crate::documents::name_syntax;
+use crate::documents::{Format, name_syntax, outline};
 
 /// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -165,6 +165,42 @@ impl Error {
             expected: message,
             found: EXPLAINED,
         }
+    }
+
+    /// The line that this error is about, in the document whose publication was refused.
+    pub fn line_in(&self, format: Format, content: &[u8]) -> Option<usize> {
+        let path = match self {
+            Self::Unreadable {
+                line: line @ 1.., ..
+            } => return Some(*line),
+            Self::Mistyped { path, .. }
+            | Self::Missing { path }
+            | Self::Unresolved { path, .. }
+            | Self::BadPlaceholder { path, .. }
+            | Self::Sealed { path, .. } => path,
+            Self::Refused(violations) => &violations.first()?.path,
+            _ => return None,
+        };
+        // The parser limits the nesting, which the outline relies on.
+        format.parse("", content).ok()?;
+        outline::line_of(&catena_text::decode(content).ok()?, format, path)
+    }
+
+    /// If this error is about an unknown key, `place` can say what was meant by that key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_place(mut self, place: impl Fn(&str) -> Option<String>) -> Self {
+        if let Self::Mistyped {
+            path,
+            expected,
+            found: UNKNOWN_KEY,
+        } = &mut self
+            && expected == KNOWN_KEY
+            && let Some(meant) = path.rsplit('.').next().and_then(place)
+        {
+            *expected = meant;
+        }
+        self
     }
 
     /// A stable identifier of the error, for programs and for answers to clients.

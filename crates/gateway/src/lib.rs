@@ -39,6 +39,7 @@ mod https;
 mod idempotency;
 mod invalid;
 mod jobs;
+mod key_places;
 mod live;
 mod module;
 pub mod nacos;

@@ -24,6 +24,7 @@ use crate::{
     LiveFeatureSettings, LiveFeatures, UserClient, chat, config_api, cross_checks,
     gateway::definition_of,
     https::{Certificates, redirect_address, redirect_service},
+    key_places::KEY_PLACES,
     nacos,
     obstacles::Obstacles,
     readiness,
@@ -115,6 +116,10 @@ impl Module for GatewayModule {
 
     fn tables(&self) -> &'static [&'static str] {
         &["routes", "descriptor-sets", "upstreams", "policies", "web"]
+    }
+
+    fn key_places(&self) -> &'static [(&'static str, &'static [&'static str])] {
+        KEY_PLACES
     }
 
     #[inline]

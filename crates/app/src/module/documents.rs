@@ -84,7 +84,8 @@ impl<T: 'static> Documents<T> {
             let level = parse(reader, LOG_LEVEL.name, &LOG_LEVEL, level)?;
             Ok(Self {
                 settings: read_table(module, reader, &root, start_settings.clone())?,
-                tables: read_tables(reader)?,
+                tables: read_tables(reader)
+                    .map_err(|error| error.with_place(|key| place_of(module, key)))?,
                 log_level: level.parse().unwrap_or(Level::INFO),
             })
         });
@@ -143,12 +144,30 @@ fn read_table(
             Some(_) => return Err(reader.invalid(&path, NOT_LIVE)),
             None if module.tables().contains(&name.as_str()) => {}
             None => {
-                let suggestion = suggest(name, live_names(module));
+                let suggestion = match place_of(module, name) {
+                    Some(place) => format!("; did you mean {place}?"),
+                    None => suggest(name, live_names(module)),
+                };
                 return Err(reader.invalid(&path, format!("unknown key{suggestion}")));
             }
         }
     }
     Ok(settings)
+}
+
+/// A misplaced key, and the place where it belongs.
+fn place_of(module: &dyn Module, key: &str) -> Option<String> {
+    if key == LOG_LEVEL.name || key == module.name() {
+        return Some(format!("{key} at the top of the document"));
+    }
+    if live_names(module).contains(&key) {
+        return Some(format!("{key} directly below {}", module.name()));
+    }
+    let (place, _) = module
+        .key_places()
+        .iter()
+        .find(|(_, keys)| keys.contains(&key))?;
+    Some(format!("{key} {place}"))
 }
 
 /// Checks a value with the parser of its flag.

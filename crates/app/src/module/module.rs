@@ -84,6 +84,12 @@ pub trait Module: Sync {
         &[]
     }
 
+    /// Places in documents, such as "in an entry of gateway.routes", each with the keys that belong
+    /// only there. The error for such a key in another place names the right one.
+    fn key_places(&self) -> &'static [(&'static str, &'static [&'static str])] {
+        &[]
+    }
+
     /// Checks the values of [`tables`](Self::tables).
     fn check_tables(&self, _documents: &Reader<'_>) -> DocumentResult<()> {
         Ok(())

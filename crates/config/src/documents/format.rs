@@ -15,7 +15,7 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-use super::{content::Content, json, properties, unique_keys::DUPLICATE_KEY, yaml};
+use super::{content::Content, json, properties, slips, unique_keys::DUPLICATE_KEY, yaml};
 use crate::{
     Error, Result,
     error::{catch_panic, check_limit},
@@ -85,15 +85,19 @@ impl Format {
         let parse = || match (self, std::str::from_utf8(bytes)) {
             // Decoding would change its line ends.
             (Self::Text, Ok(text)) => Ok(plain_text(document, text)),
-            _ => decode(bytes).and_then(|text| match self {
-                Self::Toml => parse_toml(&text).map(Content::of),
-                Self::Yaml => yaml::parse(&text),
-                Self::Json => json::parse(&text).map(Content::of),
-                Self::Properties => properties::parse(&text),
-                Self::Text => Ok(plain_text(document, &text)),
-            }),
+            _ => decode(bytes).and_then(|text| self.parse_text(document, &text)),
         };
         catch_panic(|| parse().map_err(|error| unreadable(document, error)))
+    }
+
+    fn parse_text(self, document: &str, text: &str) -> Result<Content, ParseError> {
+        match self {
+            Self::Toml => parse_toml(text).map(Content::of),
+            Self::Yaml => yaml::parse(text).map_err(|error| slips::explain_yaml(text, error)),
+            Self::Json => json::parse(text).map(Content::of),
+            Self::Properties => properties::parse(text),
+            Self::Text => Ok(plain_text(document, text)),
+        }
     }
 
     /// The values of a document as they are written. Fails unless the document is one map.
@@ -110,12 +114,18 @@ impl Format {
 
     /// Parses a document that is about to be published.
     ///
-    /// Refuses JSON with duplicate keys. [`parse`](Self::parse) accepts it and uses the last value,
-    /// because the store may already have such documents.
+    /// Refuses JSON with duplicate keys, and non-breaking spaces that change the structure.
+    /// [`parse`](Self::parse) accepts both, because the store may already have such documents.
     pub(crate) fn parse_new(self, document: &str, bytes: &[u8]) -> Result<Content> {
+        check_limit("bytes of a document", bytes.len(), DOCUMENT_BYTES_MAX)?;
+        let text = decode(bytes).unwrap_or_default();
+        let parse = |text: &str| self.parse_text(document, text);
+        if let Some(error) = catch_panic(|| Ok(slips::find_odd_space(&text, parse)))? {
+            return Err(unreadable(document, error));
+        }
+
         let content = self.parse(document, bytes)?;
         if self == Self::Json
-            && let Ok(text) = decode(bytes)
             && let Some(error) = json::find_duplicate_key(&text)
         {
             return Err(unreadable(document, error));

@@ -14,6 +14,7 @@ mod name;
 pub mod outline;
 mod overrides;
 mod properties;
+mod slips;
 mod unique_keys;
 mod yaml;
 

@@ -89,12 +89,12 @@ async fn plan_step<'a>(
 
     if !matches!(step, Step::Abort(_)) {
         let checked = step.run(&console.store.documents, &name, user, expected);
-        checked
-            .await
-            .map_err(|error| match error_line(&error, &after, current.format()) {
+        checked.await.map_err(
+            |error| match error.line_in(current.format(), after.as_bytes()) {
                 Some(line) => document_error(error).with_metadata("line", line.to_string()),
                 None => document_error(error),
-            })?;
+            },
+        )?;
     }
 
     if !matches!(step, Step::Abort(_) | Step::Delete) {
@@ -123,27 +123,6 @@ async fn plan_step<'a>(
             done.await.map(Into::into).map_err(document_error)
         }),
     })
-}
-
-/// The line of a document at which an error is.
-fn error_line(error: &config::Error, text: &str, format: config::Format) -> Option<usize> {
-    use config::Error::{
-        BadPlaceholder, Missing, Mistyped, Refused, Sealed, Unreadable, Unresolved,
-    };
-
-    let path = match error {
-        Unreadable {
-            line: line @ 1.., ..
-        } => return Some(*line),
-        Mistyped { path, .. }
-        | Missing { path }
-        | Unresolved { path, .. }
-        | BadPlaceholder { path, .. }
-        | Sealed { path, .. } => path,
-        Refused(violations) => &violations.first()?.path,
-        _ => return None,
-    };
-    config::outline::line_of(text, format, path)
 }
 
 /// What a deletion removes for good.

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use catena_app::module::{Module, main_name, table};
 use catena_registry::config::{
-    AppName, Change, ConfigCenter, DocumentName, ExpectedVersion, Format, Meta,
+    AppName, Change, ConfigCenter, DocumentName, Error, ExpectedVersion, Format, Meta,
     center::{FOREIGN_BYTES_MAX, HistoryEntry},
 };
 use catena_telemetry::log::timestamp;
@@ -21,6 +21,18 @@ use super::{archive, gray, schema, seal, verdict};
 
 /// Formats of a document.
 pub(super) const FORMATS: [&str; 5] = ["toml", "yaml", "json", "properties", "text"];
+
+/// Adds the line to the reason for which a document was refused.
+pub(super) fn with_line(error: Error, name: &DocumentName, change: &Change) -> anyhow::Error {
+    let format = change.format.or(Format::of_file(name.doc()));
+    match format.and_then(|format| error.line_in(format, &change.content)) {
+        // An error of the syntax has its position already.
+        Some(line) if !matches!(error, Error::Unreadable { .. }) => {
+            anyhow::Error::new(error).context(format!("{} line {line}", name.doc()))
+        }
+        _ => error.into(),
+    }
+}
 
 /// Subcommands of `catena ctl config`.
 #[derive(clap::Subcommand, Clone, Debug)]
@@ -251,7 +263,11 @@ pub(crate) async fn run(
                 Some(0) => ExpectedVersion::Absent,
                 Some(version) => ExpectedVersion::Version(version),
             };
-            let meta = force.center(center).publish(&name, change, expect).await?;
+            let published = force
+                .center(center)
+                .publish(&name, change.clone(), expect)
+                .await;
+            let meta = published.map_err(|error| with_line(error, &name, &change))?;
             verdict::report(center, &name, &meta).await
         }
         Command::Rm {

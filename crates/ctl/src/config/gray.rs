@@ -123,7 +123,8 @@ pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command
             force
                 .center(center)
                 .set_gray_rule(&name, &rule, &gray)
-                .await?;
+                .await
+                .map_err(|error| super::document::with_line(error, &name, &gray.clone().into()))?;
 
             let instances = describe_match(&gray.matches);
             crate::print(&format!("{name}: rule {rule} now applies to {instances}"));

@@ -15,7 +15,7 @@ use catena_middleware::{
     long_requests,
     validate::Violation,
 };
-use catena_nacos::error::{Result, etag};
+use catena_nacos::error::{ApiError, Result, etag};
 use http::{HeaderMap, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -172,8 +172,22 @@ pub(super) async fn put(
         comment: publication.comment,
     };
     let publish = |expected| publisher.publish(&name, change.clone(), expected);
-    let meta = conditions.write(&api.center, &name, publish).await?;
+    let written = conditions.write(&api.center, &name, publish).await;
+    let meta = written.map_err(|error| with_line(error, &name, &change))?;
     Ok(published(&api, &name, meta).await)
+}
+
+/// Adds the line to the reason for which a document was refused.
+pub(super) fn with_line(error: ApiError, name: &DocumentName, change: &Change) -> ApiError {
+    if let ApiError::Config(refusal) = &error
+        && !matches!(refusal, catena_config::Error::Unreadable { .. })
+        && let Some(format) = change.format.or(Format::of_file(name.doc()))
+        && let Some(line) = refusal.line_in(format, &change.content)
+    {
+        let message = format!("{} line {line}: {refusal}", name.doc());
+        return Error::from(error).with_message(message).into();
+    }
+    error
 }
 
 pub(super) async fn delete(

@@ -50,8 +50,10 @@ pub(super) async fn set(
         format: body.format,
         content: body.content,
     };
-    api.center.set_gray_rule(&name, &body.rule, &gray).await?;
-    let warnings = warnings(&api, &name, Some(&gray.into())).await;
+    let written = api.center.set_gray_rule(&name, &body.rule, &gray).await;
+    let change = gray.into();
+    written.map_err(|error| super::document::with_line(error.into(), &name, &change))?;
+    let warnings = warnings(&api, &name, Some(&change)).await;
     Ok(Success::new(Published {
         meta: None,
         warnings,

@@ -23,6 +23,9 @@ async fn mistakes_are_refused_with_the_reason(f: &Fixture<'_>) -> Result<()> {
     #[rustfmt::skip]
     let mistakes = [
         ("gateway", "gateway: { request-timeout: 30 }", "expected a duration above 0, with its unit"),
+        ("gateway", "gateway:\n  cors: {}", "line 2: gateway.cors: unknown key; did you mean cors below gateway.web?"),
+        ("gateway", "gateway:\n  routes:\n  - path: /a\n    limits: [1/s]", "line 4: gateway.routes.0.limits: unknown key; did you mean limits in"),
+        ("gateway", "gateway:\n\u{a0} routes: []", "line 2, column 1: a non-breaking"),
         ("gateway", "gateway: { polices: {} }", "unknown key; did you mean policies?"),
         ("gateway", "gateway: { listen: ':80' }", "cannot be set in a document"),
         ("gateway", "policies: { paths: [] }", "write it as policies below the key gateway"),

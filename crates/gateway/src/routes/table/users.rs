@@ -148,8 +148,7 @@ fn new_user() -> Value {
     let mut schema = of_fields(&[("string", &fields::NAME), ("integer", &age)]);
     schema["properties"]["age"]["type"] = json!(["integer", "null"]);
     schema["properties"]["email"] = json!({
-        "type": ["string", "null"],
-        "format": "email",
+        "anyOf": [{"type": "string", "format": "email"}, {"const": ""}, {"type": "null"}],
         "description": "unique; null or an empty text means that the user has no address"
     });
     schema
