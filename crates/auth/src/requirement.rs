@@ -42,7 +42,7 @@ pub struct BuiltInRoute;
 #[derive(Clone, Copy, Debug)]
 pub struct RouteReadsToken;
 
-/// The extension of a request to which no rule applies, because it is the challenge of a CA.
+/// The extension of a request to which no rule applies, such as the challenge of a CA.
 #[derive(Clone, Copy, Debug)]
 pub struct PublicChallenge;
 

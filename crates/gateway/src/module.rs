@@ -1,6 +1,6 @@
 //! The gateway as a part of the `catena` program.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use axum::Router;
 use catena_api::{example::user_service_server::UserService, user::users_server::Users};
@@ -29,11 +29,11 @@ use crate::{
     obstacles::Obstacles,
     readiness,
     routes::{Group, auth, openapi, prometheus},
-    routing::EXTERNAL,
+    routing::{EXTERNAL, StartPage},
     settings::{
         ACCESS_LOG, ACCESS_LOG_FORMAT, CALL_TIMEOUT, GLOBAL_ENDPOINTS, NACOS,
-        NACOS_SEPARATE_GROUPS, REDIS, REGION, SETTINGS, connection_limits, head_limits, limits,
-        route_options,
+        NACOS_SEPARATE_GROUPS, REDIS, REGION, SETTINGS, START_PAGE, connection_limits, head_limits,
+        limits, route_options,
     },
     transcode::{annotated_routes, own_paths},
 };
@@ -203,6 +203,12 @@ impl Module for GatewayModule {
             served.map_err(StartError::Setting)?;
         }
 
+        if settings.get(&START_PAGE) {
+            features
+                .routing
+                .start_page
+                .get_or_init(|| StartPage::new(context.values()));
+        }
         if let Some(region) = settings.get(&REGION) {
             features.routing.join_region(context, region)?;
         }
@@ -280,6 +286,10 @@ impl Module for GatewayModule {
             default: 8080,
             has_fallback: false,
         })
+    }
+
+    fn local_settings(&self, _dir: &Path) -> Vec<(&'static str, String)> {
+        vec![(START_PAGE.key.name, "true".to_owned())]
     }
 
     fn examples(&self, examples: &mut Examples) {

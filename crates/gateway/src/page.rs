@@ -10,7 +10,7 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; \
      frame-ancestors 'none'";
 
 /// A page.
-pub(crate) fn html(text: &'static str) -> Response {
+pub(crate) fn html(text: impl IntoResponse) -> Response {
     let policy = [(header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY)];
     (policy, Html(text)).into_response()
 }

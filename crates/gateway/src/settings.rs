@@ -24,6 +24,13 @@ const HEADER_BYTES: RangeInclusive<u64> = 1024..=1 << 20;
 /// The range of `headers-max`. hyper reserves room for this many headers for each request.
 const HEADERS: RangeInclusive<u64> = 16..=1000;
 
+pub(crate) const START_PAGE: TypedKey<bool> = Key::boolean(
+    "start-page",
+    "Show browsers a public page at /, with links to the API and to the console of this process, \
+     unless a route takes that path",
+)
+.typed();
+
 pub(crate) const TLS_CERT: TypedKey<String> = Key::new(
     "tls-cert",
     "FILES",
@@ -249,8 +256,9 @@ const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration(
 
 pub(crate) const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
 
-pub(crate) const SETTINGS: [Key; 29] = [
+pub(crate) const SETTINGS: [Key; 30] = [
     BUILT_IN,
+    START_PAGE.key,
     TLS_CERT.key,
     TLS_KEY.key,
     TLS_CLIENT_CA.key,

@@ -392,3 +392,36 @@ fn up_keeps_the_engine_of_its_data() {
     );
     assert!(refused.stdout.is_empty());
 }
+
+#[test]
+fn browser_finds_the_console_until_a_route_takes_the_root() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut running, store) = dev(dir.path());
+    let mut address_after = |label: &str| {
+        let line = running.wait_for(label);
+        line.rsplit(' ').next().unwrap().trim().to_owned()
+    };
+    let console = address_after("Console: ");
+    let root = address_after("Chat page: ").replace("/chat", "/");
+    let get = |accept: &str| {
+        let header = format!("accept: {accept}");
+        let printed = output(Command::new("curl").args(["-s", "-H", &header, &root]));
+        String::from_utf8(printed.stdout).unwrap()
+    };
+
+    let page = get("text/html,*/*");
+    assert!(page.contains(&console) && page.contains("/docs"), "{page}");
+    assert!(get("*/*").contains("ROUTE_NOT_FOUND"));
+
+    let routes = dir.path().join("routes.yaml");
+    fs::write(
+        &routes,
+        "gateway: { routes: [{ path: /, status: 200, body: own }] }",
+    )
+    .unwrap();
+    let mut put = catena();
+    put.args(["ctl", "config", "put", "gateway", "routes.yaml"])
+        .arg(routes);
+    assert!(output(put.env("CATENA_ENDPOINTS", store)).status.success());
+    crate::wait_until("the route applies", || get("text/html") == "own");
+}

@@ -56,6 +56,7 @@ mod row;
 mod settings;
 mod single_writer;
 mod site;
+mod start_page;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -69,3 +70,4 @@ pub use row::RouteRow;
 pub(crate) use settings::{EXTERNAL, networks};
 pub use settings::{RouteSettings, RoutingSettings};
 use single_writer::SingleWriter;
+pub(crate) use start_page::StartPage;

@@ -42,6 +42,7 @@ use super::{
     restrictions::Restrictions,
     settings::Address,
     site::Site,
+    start_page::{self, StartPage},
     table::RouteTable,
 };
 use crate::{https::Challenge, routes::Group, web::SiteSettings};
@@ -57,6 +58,7 @@ pub struct Routing {
     /// The groups of its own routes that the gateway serves.
     pub(crate) served: Arc<OnceLock<Vec<Group>>>,
     pub(crate) acme: Arc<OnceLock<Arc<Acme>>>,
+    pub(crate) start_page: Arc<OnceLock<StartPage>>,
     transcoder: Transcoder,
     compression: Compression,
     routes: Arc<ArcSwap<Routes>>,
@@ -91,6 +93,7 @@ enum FoundRoute {
     /// Configured routes have the path, but only for these methods.
     OtherMethods(Vec<Method>),
     Challenge(Box<Challenge>),
+    StartPage(String),
 }
 
 /// The address of a job was checked when the job was accepted, and jobs have their own timeout.
@@ -107,6 +110,7 @@ impl Routing {
             authenticator: app.authenticator(),
             served: Arc::default(),
             acme: Arc::default(),
+            start_page: Arc::default(),
             transcoder,
             compression,
             routes: Arc::default(),
@@ -253,7 +257,8 @@ impl Routing {
             return match Protocol::of(request) {
                 Protocol::Http => Ok(self
                     .find_other_methods(&routes.table, request)
-                    .or_else(|| self.find_annotated(request, timeout))),
+                    .or_else(|| self.find_annotated(request, timeout))
+                    .or_else(|| self.find_start_page(request))),
                 // The gateway has no gRPC services of its own.
                 Protocol::Grpc => Err(Error::of(&reasons::UNIMPLEMENTED)),
             };
@@ -305,16 +310,18 @@ impl Routing {
     fn find_challenge(&self, request: &mut Request<Body>) -> Option<RouteRules> {
         let challenge =
             Challenge::of(self.acme.get(), request).filter(Challenge::is_for_own_host)?;
-        request
-            .extensions_mut()
-            .insert(FoundRoute::Challenge(challenge.into()));
-        request.extensions_mut().insert(PublicChallenge);
+        Some(answer_publicly(
+            request,
+            FoundRoute::Challenge(challenge.into()),
+        ))
+    }
 
+    /// A browser has no token, and the page has only links.
+    fn find_start_page(&self, request: &mut Request<Body>) -> Option<RouteRules> {
+        let text = self.start_page.get()?.text_for(request)?;
         Some(RouteRules {
-            timeout: None,
-            body_bytes_max: None,
-            is_for_host: true,
-            is_forwarded: false,
+            is_for_host: false,
+            ..answer_publicly(request, FoundRoute::StartPage(text))
         })
     }
 
@@ -382,6 +389,18 @@ impl Routing {
     }
 }
 
+/// Lets the gateway answer a request itself, whatever the access rules say.
+fn answer_publicly(request: &mut Request<Body>, found: FoundRoute) -> RouteRules {
+    request.extensions_mut().insert(found);
+    request.extensions_mut().insert(PublicChallenge);
+    RouteRules {
+        timeout: None,
+        body_bytes_max: None,
+        is_for_host: true,
+        is_forwarded: false,
+    }
+}
+
 /// Responds to a request by the route that [`Routing::find`] has found, or else by `router`.
 pub(crate) fn respond(
     mut request: Request<Body>,
@@ -399,6 +418,7 @@ pub(crate) fn respond(
             request.method(),
             &allowed,
         ))),
+        FoundRoute::StartPage(text) => Box::pin(std::future::ready(start_page::response(text))),
         FoundRoute::Challenge(challenge) => boxed(|| async move {
             let answer = challenge.answer().await;
             answer
