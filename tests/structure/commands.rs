@@ -1,4 +1,5 @@
-//! The two test commands together leave out no test, and installations are optimised.
+//! The two test commands together leave out no test, installations are optimised, and both READMEs
+//! have the same commands.
 
 use std::fs;
 
@@ -76,4 +77,14 @@ fn installations_have_no_unoptimised_crate() {
             }
         }
     }
+}
+
+#[test]
+fn chinese_readme_has_the_commands_of_the_english_one() {
+    let blocks = |name: &str| {
+        let text = fs::read_to_string(root().join(name)).unwrap();
+        Vec::from_iter(text.split("```").skip(1).step_by(2).map(str::to_owned))
+    };
+    assert!(!blocks("README.md").is_empty());
+    assert_eq!(blocks("README.zh-CN.md"), blocks("README.md"));
 }

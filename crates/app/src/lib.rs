@@ -30,6 +30,7 @@
 //! | set addresses, the store or the log by flags, variables or a file | [`Settings`] |
 //! | serve HTTP, gRPC or both on one port | [`Service`] |
 //! | serve HTTPS, and gRPC over TLS | `--tls-cert` and `--tls-key`, or [`Service::tls`] |
+//! | read and validate JSON, queries and forms | [`extract`], [`validate`], and the example `basics` |
 //! | return an error with a status and a reason | [`Error`], [`Reason`] |
 //! | require a token for requests, and find out who sent them | [`Settings::auth`], [`Service::access`], [`Identity`] |
 //! | let web pages of other sites use a service | [`Service::cors`] |
@@ -92,9 +93,9 @@ pub use catena_middleware::Transport;
 pub use catena_middleware::{
     Deadline, Error, Health, Language, Outbound, Reason, RequestContext, Result, Success,
     cors::{Cors, CorsRules, OriginPattern},
-    reasons,
+    extract, reasons,
     serve::{ConnectionLimits, ServerTlsFiles},
-    validate::Violation,
+    validate::{self, Violation},
 };
 #[doc(hidden)]
 pub use catena_registry::{Discovery, ServiceName};

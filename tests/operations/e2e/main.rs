@@ -92,6 +92,10 @@ const CASES: &[(&[Case], &[Etcdctl])] = &[
 ];
 
 fn main() -> ExitCode {
+    if let Some(code) = documentation::example::run_if_requested() {
+        return code;
+    }
+
     let pools: Vec<_> = [Target::Catena, Target::Etcd(Release::V37)]
         .into_iter()
         .flat_map(|target| [1, 3].map(|members| Arc::new(Pool::new(target, members))))

@@ -2,10 +2,12 @@
 
 use std::net::Ipv4Addr;
 
+use super::example;
+
 /// The programs that the test runs. Others, such as cargo and docker, would need the network or
 /// change the machine.
-pub(super) const PROGRAMS: [&str; 9] = [
-    "catena", "etcdctl", "etcdutl", "curl", "echo", "printf", "cat", "ls", "mkdir",
+pub(super) const PROGRAMS: [&str; 10] = [
+    "catena", "etcdctl", "etcdutl", "curl", "grpcurl", "echo", "printf", "cat", "ls", "mkdir",
 ];
 
 /// Subcommands of `catena` that run until they are stopped.
@@ -44,9 +46,9 @@ impl Step {
         words.next() == Some("catena") && words.next() == Some("up")
     }
 
-    /// Whether the command is `catena register`, which runs until the cluster stops.
+    /// Whether the command starts a service, which runs until the cluster stops.
     pub(super) fn starts_service(&self) -> bool {
-        self.command.starts_with("catena register ")
+        self.command.starts_with("catena register ") || self.command == example::COMMAND
     }
 
     /// Whether the command only reads, so that it can be repeated until its output is as expected:
@@ -105,7 +107,9 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
         }
     }
 
-    steps.retain(|step| step.can_run() || step.command == KILL_LEADER);
+    steps.retain(|step| {
+        step.can_run() || [KILL_LEADER, example::COMMAND].contains(&step.command.as_str())
+    });
     steps
 }
 

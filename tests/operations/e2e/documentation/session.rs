@@ -5,7 +5,10 @@ use std::{env, path::Path};
 use anyhow::{Context, Result, ensure};
 use framework::{RunningTool, Tool, free_port, free_port_range, wait_until};
 
-use super::page::{KILL_LEADER, Step, matches};
+use super::{
+    example,
+    page::{KILL_LEADER, Step, matches},
+};
 use crate::services::process::{STEP_TIMEOUT, wait_ready};
 
 /// `catena up` prints this after the table of addresses.
@@ -23,6 +26,8 @@ const GATEWAY_PORT: u16 = 8080;
 const USER_PORT: u16 = 50051;
 /// The preferred port of the first collector.
 const COLLECTOR_PORT: u16 = 4318;
+/// The preferred port of the first chat service.
+const CHAT_PORT: u16 = 50061;
 /// The port of a service that a page starts.
 const SERVICE_PORT: u16 = 8091;
 
@@ -36,14 +41,18 @@ pub(super) struct Session {
     members: Vec<[u16; 2]>,
     /// The port of the first collector, as `catena up` printed it.
     collector_port: Option<u16>,
-    /// The process of `catena register`.
+    /// The port of the first chat service, as `catena up` printed it.
+    chat_port: Option<u16>,
+    /// Further flags for each `catena up`.
+    up_flags: &'static str,
+    /// The process of the page's own service.
     service: Option<RunningTool>,
     service_port: u16,
 }
 
 impl Session {
     /// A session that finds the programs by their names.
-    pub(super) fn new(programs: &[&Path]) -> Result<Self> {
+    pub(super) fn new(programs: &[&Path], up_flags: &'static str) -> Result<Self> {
         let ports = [2 * MEMBERS_MAX, MEMBERS_MAX, MEMBERS_MAX].map(free_port_range);
         let path = env::var_os("PATH").unwrap_or_default();
         let directories = programs.iter().filter_map(|program| program.parent());
@@ -66,6 +75,8 @@ impl Session {
             ports,
             members: Vec::new(),
             collector_port: None,
+            chat_port: None,
+            up_flags,
             service: None,
             service_port: free_port(),
         })
@@ -79,6 +90,9 @@ impl Session {
         }
         if step.starts_service() {
             return self.start_service(&step.command).await;
+        }
+        if step.command.starts_with("etcdctl watch ") {
+            return wait_for_match(&self.spawn(&step.command)?, &expected).await;
         }
         if step.command == KILL_LEADER {
             return self.kill_leader().await;
@@ -113,7 +127,8 @@ impl Session {
         self.stop_cluster().await?;
         let [member, gateway, user] = self.ports;
         let line = self.line(&format!(
-            "exec {command} --first-port {member} --http-port {gateway} --grpc-port {user}"
+            "exec {command} --first-port {member} --http-port {gateway} --grpc-port {user} {}",
+            self.up_flags
         ));
         let cluster = self.cluster.insert(self.shell.spawn(&["-c", &line])?);
         let printed = cluster.wait_for_output(CLUSTER_READY).await?;
@@ -121,6 +136,8 @@ impl Session {
 
         let collector = printed.lines().find(|line| line.contains("OTLP"));
         self.collector_port = collector.and_then(port);
+        let chat = printed.lines().find(|line| line.starts_with("CHAT"));
+        self.chat_port = chat.and_then(|row| row.split_whitespace().find_map(port));
         if !command.contains("--members-only") {
             for index in 0..self.members.len() as u16 {
                 let ready = wait_ready(&format!("127.0.0.1:{}", gateway + index)).await;
@@ -129,12 +146,7 @@ impl Session {
         }
 
         if !expected.is_empty() {
-            let printed = wait_until("the output is as expected", STEP_TIMEOUT, async || {
-                matches(&cluster.output(), expected).then_some(())
-            });
-            printed.await.with_context(|| {
-                format!("expected:\n{expected}\nprinted:\n{}", cluster.output())
-            })?;
+            wait_for_match(cluster, expected).await?;
         }
         Ok(())
     }
@@ -144,28 +156,30 @@ impl Session {
         for gateway in (self.ports[1]..).take(self.members.len()) {
             wait_ready(&format!("127.0.0.1:{gateway}")).await?;
         }
-        let line = self.line(&format!("exec {}", self.with_own_ports(command)));
-        self.service = Some(self.shell.spawn(&["-c", &line])?);
+        let command = match command {
+            example::COMMAND => example::command(self.service_port)?,
+            other => self.with_own_ports(other),
+        };
+        self.service = Some(self.spawn(&command)?);
         Ok(())
     }
 
-    /// Finds the process id as a reader does: by the status of the members, and the output of `up`.
+    fn spawn(&self, command: &str) -> Result<RunningTool> {
+        self.shell
+            .spawn(&["-c", &self.line(&format!("exec {command}"))])
+    }
+
+    /// Finds the process id as a reader does: by `catena status`, and the output of `up`.
     async fn kill_leader(&self) -> Result<()> {
         let cluster = self.cluster.as_ref().context("no cluster runs")?;
-        let index = wait_until("a member leads", STEP_TIMEOUT, async || {
-            let status = self
-                .shell
-                .run(&["-c", "etcdctl endpoint status --cluster"])
-                .ok()?
-                .stdout;
-            let row = status.lines().find(|row| row.contains(", true,"))?;
-            let leader = port(row.split(',').next()?)?;
-            self.members
-                .iter()
-                .position(|[client, _]| *client == leader)
+        let leader = wait_until("a member leads", STEP_TIMEOUT, async || {
+            let status = self.shell.run(&["-c", "catena status"]).ok()?.stdout;
+            let row = status.lines().find(|row| row.contains("leader at"))?;
+            row.split_whitespace().nth(2).map(str::to_owned)
         });
 
-        let (name, printed) = (format!("infra{}", index.await? + 1), cluster.output());
+        let name = leader.await?;
+        let printed = cluster.output();
         let ready = printed.rsplit_once(&format!("{name} is ready (pid "));
         let (pid, _) = ready
             .and_then(|(_, rest)| rest.split_once(','))
@@ -218,6 +232,7 @@ impl Session {
     fn own_port(&self, port: u16) -> Option<u16> {
         match port {
             COLLECTOR_PORT => return self.collector_port,
+            CHAT_PORT => return self.chat_port,
             SERVICE_PORT => return Some(self.service_port),
             _ => {}
         }
@@ -233,6 +248,15 @@ impl Session {
             .find(|(default, _)| (*default..default + MEMBERS_MAX).contains(&port))
             .map(|(default, first)| first + (port - default))
     }
+}
+
+async fn wait_for_match(running: &RunningTool, expected: &str) -> Result<()> {
+    let printed = wait_until("the output is as expected", STEP_TIMEOUT, async || {
+        matches(&running.output(), expected).then_some(())
+    });
+    printed
+        .await
+        .with_context(|| format!("expected:\n{expected}\nprinted:\n{}", running.output()))
 }
 
 /// Reads the ports of the members from the table that `catena up` prints.
