@@ -274,6 +274,7 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("upstream", "tokio"),
     ("data", "[features]"),
     ("gateway", "tokio"),
+    ("http-client", "tokio"),
     ("json-gateway", "tokio"),
     ("middleware", "tokio"),
     ("collector", "catena-app"),

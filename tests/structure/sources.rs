@@ -225,6 +225,7 @@ const DETACHED_TASKS: &[&str] = &[
     "auth/src/shared_tokens.rs",
     "client/src/queue.rs",
     "client/src/remote/mod.rs",
+    "http-client/src/resolver.rs",
     "data/src/cache.rs",
     "data/src/sql/transaction.rs",
     "gateway/src/routing/forward/mirror.rs",

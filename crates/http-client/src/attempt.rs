@@ -19,6 +19,8 @@ pub struct Attempt<'a> {
     pub body: RequestBody,
     /// The header with the remaining time. It replaces the header of that name in `head`.
     pub timeout: Option<(HeaderName, HeaderValue)>,
+    /// Whether the call can stay open for long, and so may open further connections.
+    pub may_be_stream: bool,
     /// The trace headers of this attempt, which also replace those in `head`.
     pub trace: Vec<(HeaderName, HeaderValue)>,
 }

@@ -11,6 +11,7 @@ use tower::ServiceExt;
 
 use crate::{
     Endpoint, Options, error_chain,
+    resolver::Resolver,
     stream::Stream,
     tls::{TlsClient, TlsError},
 };
@@ -23,7 +24,7 @@ pub const NAME_VALIDITY: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
     /// Tries all addresses of a name.
-    tcp: HttpConnector,
+    tcp: HttpConnector<Resolver>,
     /// `None` if endpoints that require TLS are not connected to.
     tls: Option<Arc<TlsClient>>,
     /// The time limit for opening a connection, which the caller enforces.
@@ -34,7 +35,7 @@ impl Connector {
     /// `protocol` is negotiated with ALPN.
     pub(crate) fn new(options: &Options, protocol: &'static str) -> Self {
         let limit = options.connect_timeout;
-        let mut tcp = HttpConnector::new();
+        let mut tcp = HttpConnector::new_with_resolver(Resolver);
         tcp.set_nodelay(true);
         // This time is divided among the addresses of a name. The caller's limit expires first.
         tcp.set_connect_timeout(Some(limit.saturating_add(limit / 10)));

@@ -11,6 +11,7 @@ mod http1;
 mod http2;
 mod pool;
 mod replay_body;
+mod resolver;
 mod stream;
 mod tls;
 
@@ -25,6 +26,7 @@ pub use self::{
     http2::{EndsWithResponse, Http2Body},
     pool::{Options, Pool},
     replay_body::{ReplayError, ReplayableBody, RequestBody},
+    resolver::connect,
     tls::{HTTP2, Identity, Roots, TlsClient, TlsError, TlsOptions},
 };
 

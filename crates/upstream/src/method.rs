@@ -9,7 +9,7 @@ use super::{
     concurrency_limit::ConcurrencyLimit,
     metrics::Counters,
     response_cache::ResponseCache,
-    settings::MethodSettings,
+    settings::{MethodSettings, ServiceSettings},
     state::{Breaker, Budget, Clock, Latencies},
 };
 
@@ -32,6 +32,7 @@ pub(super) struct ServiceState {
     pub(super) name: ServiceName,
     pub(super) clock: Clock,
     pub(super) limit: Arc<ConcurrencyLimit>,
+    pub(super) stream_limit: Arc<ConcurrencyLimit>,
     pub(super) retry_budget: Arc<Budget>,
     pub(super) hedge_budget: Arc<Budget>,
 }
@@ -68,20 +69,22 @@ impl MethodState {
 }
 
 impl ServiceState {
-    pub(super) fn new(name: &ServiceName, concurrency: u32) -> Self {
+    pub(super) fn new(name: &ServiceName, settings: &ServiceSettings) -> Self {
         Self {
             name: name.clone(),
             clock: Clock::start(),
-            limit: Arc::new(ConcurrencyLimit::new(concurrency)),
+            limit: Arc::new(ConcurrencyLimit::new(settings.concurrency())),
+            stream_limit: Arc::new(ConcurrencyLimit::new(settings.streams())),
             retry_budget: Arc::new(Budget::for_retries()),
             hedge_budget: Arc::new(Budget::for_hedges()),
         }
     }
 
-    /// The same state with another limit. Calls in progress only count towards the old limit.
-    pub(super) fn with_concurrency(&self, concurrency: u32) -> Self {
+    /// The same state with other limits. Calls in progress only count towards the old limits.
+    pub(super) fn with_limits(&self, settings: &ServiceSettings) -> Self {
         Self {
-            limit: Arc::new(ConcurrencyLimit::new(concurrency)),
+            limit: Arc::new(ConcurrencyLimit::new(settings.concurrency())),
+            stream_limit: Arc::new(ConcurrencyLimit::new(settings.streams())),
             ..self.clone()
         }
     }

@@ -41,7 +41,7 @@ impl Upstream {
     pub(super) fn new(service: &ServiceName, loading: Option<watch::Receiver<()>>) -> Self {
         let settings = ServiceSettings::default();
         Self(Arc::new(ArcSwap::from_pointee(Methods {
-            service: ServiceState::new(service, settings.concurrency()),
+            service: ServiceState::new(service, &settings),
             settings,
             by_name: BTreeMap::new(),
             loading,
@@ -137,10 +137,12 @@ impl Methods {
     }
 
     fn with_settings(&self, settings: &ServiceSettings) -> Self {
-        let concurrency = settings.concurrency();
-        let service = match concurrency == self.settings.concurrency() {
-            true => self.service.clone(),
-            false => self.service.with_concurrency(concurrency),
+        let has_same_limits = settings.concurrency() == self.settings.concurrency()
+            && settings.streams() == self.settings.streams();
+        let service = if has_same_limits {
+            self.service.clone()
+        } else {
+            self.service.with_limits(settings)
         };
 
         let methods = self.by_name.iter().map(|(name, method)| {

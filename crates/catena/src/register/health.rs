@@ -11,18 +11,13 @@ use axum::{
 };
 use catena_registry::{
     Change, Endpoint, Instance, Registration, Scheme, ServiceName, Status,
-    channel::{self, Channel, ChannelOptions, HttpClient, TlsOptions},
-    health::unsampled_headers,
+    channel::{self, ChannelOptions, HttpClient, TlsOptions},
+    health::{accepts_connection, check_once, unsampled_headers},
 };
 use futures_util::{Stream, StreamExt, stream};
 use tokio::{
-    net::TcpStream,
     sync::watch,
     time::{sleep, timeout},
-};
-use tonic::{Code, metadata::MetadataMap};
-use tonic_health::pb::{
-    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
 /// The number of consecutive failures after which the instance is down. One slow response must not
@@ -127,7 +122,7 @@ impl HealthCheck {
             match &self.method {
                 Method::Tcp => self.connect().await,
                 Method::Http(path) => self.get(service, path).await,
-                Method::Grpc => self.ask_grpc(service).await,
+                Method::Grpc => self.ask_grpc().await,
             }
         };
         let limit = self.time_limit();
@@ -141,7 +136,7 @@ impl HealthCheck {
 
     async fn connect(&self) -> Result<()> {
         let address = self.endpoint.address();
-        let connected = TcpStream::connect(&address).await;
+        let connected = accepts_connection(&self.endpoint).await;
         connected.with_context(|| format!("cannot connect to {address}"))?;
         Ok(())
     }
@@ -160,39 +155,9 @@ impl HealthCheck {
         Ok(())
     }
 
-    async fn ask_grpc(&self, service: &ServiceName) -> Result<()> {
-        let instances = self.only_instance(service);
-        let channel = Channel::new(service.clone(), instances, None, self.client_options());
-        let mut client = HealthClient::new(channel);
-        let mut request = tonic::Request::new(HealthCheckRequest::default());
-        *request.metadata_mut() = MetadataMap::from_headers(unsampled_headers().collect());
-
-        let status = match client.check(request).await {
-            Ok(response) => response.into_inner().status(),
-            // The server runs, but has no health service, or protects it like all other methods.
-            Err(error)
-                if matches!(
-                    error.code(),
-                    Code::Unimplemented
-                        | Code::NotFound
-                        | Code::Unauthenticated
-                        | Code::PermissionDenied
-                ) =>
-            {
-                return Ok(());
-            }
-            Err(error) => match channel::Error::of(&error) {
-                Some(error) => return Err(cause(error)),
-                None => bail!("the gRPC health check failed: {}", error.message()),
-            },
-        };
-
-        ensure!(
-            status == ServingStatus::Serving,
-            "the gRPC health check returned {}",
-            status.as_str_name()
-        );
-        Ok(())
+    async fn ask_grpc(&self) -> Result<()> {
+        let tls = Some(self.tls.clone());
+        Ok(check_once(&self.endpoint, tls, self.time_limit()).await?)
     }
 
     /// The result of a discovery that finds only the program. Each check has a new client, so that

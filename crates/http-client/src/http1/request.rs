@@ -30,6 +30,7 @@ pub(super) fn write_head(
         body,
         timeout,
         trace,
+        ..
     }: Attempt<'_>,
     host: &HeaderValue,
     output: &mut Vec<u8>,
@@ -207,6 +208,7 @@ mod tests {
         let frames: Vec<_> = frames.map(Ok::<_, Infallible>).collect();
         let body = tonic::body::Body::new(StreamBody::new(stream::iter(frames)));
         let attempt = Attempt {
+            may_be_stream: false,
             trace: Vec::new(),
             head: &head,
             body: RequestBody::single_use(body),

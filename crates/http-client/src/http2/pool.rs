@@ -20,18 +20,18 @@ use tokio::time::Instant;
 
 use super::connection::{ConnectError, Connection};
 use crate::{
-    Attempt, Endpoint, FailureKind, GRPC_TIMEOUT, Options, ReceivedBody, SendFailure,
+    Attempt, Endpoint, FailureKind, Options, ReceivedBody, SendFailure,
     connector::{Connector, retirement},
     pool::PoolKey,
     tls::HTTP2,
 };
 
-/// The most connections to one instance for calls with a deadline. More connections would only
+/// The most connections to one instance for calls with a near deadline. More connections would only
 /// overload the instance, which limits the streams of each connection for that reason. The balancer
 /// can use other instances.
 const CONNECTIONS_MAX: usize = 2;
 
-/// The most connections to one instance for calls without a deadline. These are mostly idle
+/// The most connections to one instance for all other calls. These are mostly idle
 /// streams, such as chats, and a client can have thousands of them.
 const STREAM_CONNECTIONS_MAX: usize = 64;
 
@@ -313,11 +313,11 @@ impl Http2Pool {
         endpoint: &Endpoint<'_>,
         attempt: Attempt<'_>,
     ) -> Result<Response<ReceivedBody>, SendFailure> {
-        let connections_max =
-            match attempt.timeout.is_some() || attempt.head.headers.contains_key(GRPC_TIMEOUT) {
-                true => CONNECTIONS_MAX,
-                false => STREAM_CONNECTIONS_MAX,
-            };
+        let connections_max = if attempt.may_be_stream {
+            STREAM_CONNECTIONS_MAX
+        } else {
+            CONNECTIONS_MAX
+        };
         let connected = self.sender(key, endpoint, connections_max).await;
         let (connection, guard) = connected.map_err(|error| SendFailure {
             kind: FailureKind::Unreachable,

@@ -24,7 +24,6 @@ use catena_util::task::join_all;
 use http::Request;
 use serde::{Deserialize, Serialize};
 use tokio::{
-    net::TcpStream,
     sync::Semaphore,
     time::{Instant, timeout},
 };
@@ -110,7 +109,11 @@ impl Check {
                 ..
             } = self
             else {
-                return TcpStream::connect(address).await.ok().map(drop);
+                let endpoint =
+                    catena_registry::Endpoint::at(catena_registry::Scheme::Http, address).ok()?;
+                return catena_registry::health::accepts_connection(&endpoint)
+                    .await
+                    .ok();
             };
 
             let request = self.request(address)?;

@@ -105,6 +105,14 @@ impl Call {
         self.body.as_ref().is_none_or(ReplayableBody::is_complete)
     }
 
+    /// Whether the call has no deadline, or a distant one. On the wire, a gRPC stream that waits for
+    /// its first message looks like any other call, so this is the only sign of it.
+    pub fn may_be_stream(&self) -> bool {
+        const ORDINARY_TIMEOUT_MAX: std::time::Duration = std::time::Duration::from_secs(30);
+        self.deadline
+            .is_none_or(|deadline| deadline > Instant::now() + ORDINARY_TIMEOUT_MAX)
+    }
+
     /// Whether reading the body from the caller has failed, which says nothing about the service.
     pub fn has_body_failed(&self) -> bool {
         self.body.as_ref().is_some_and(ReplayableBody::has_failed)

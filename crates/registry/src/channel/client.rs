@@ -170,6 +170,7 @@ impl Client {
             head: call.head(),
             body,
             timeout: remaining.map(|remaining| self.protocol.header(remaining)),
+            may_be_stream: call.may_be_stream(),
         };
 
         let sent = {

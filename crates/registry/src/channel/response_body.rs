@@ -12,9 +12,10 @@ use catena_http_client::{FailureKind, ReceivedBody};
 use http::{HeaderMap, HeaderName, StatusCode};
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::time::{Instant, Sleep, sleep_until};
+use tonic::Code;
 
 use super::{
-    Error, retry_after,
+    Error, HandlerError, retry_after,
     shared_balancer::{CallGuard, PickedInstance},
     timeout::Protocol,
 };
@@ -55,7 +56,7 @@ impl Call {
     /// alerts. The balancer ignores it, because the request may be its cause.
     fn count_unknown_status(&mut self, headers: &HeaderMap) {
         if let (Protocol::Grpc, Some(trace)) = (self.protocol, &mut self.guard.trace) {
-            trace.has_failed |= header_number(headers, &GRPC_STATUS) == Some(2);
+            trace.has_failed |= grpc_code(headers) == Some(Code::Unknown);
         }
     }
 }
@@ -244,11 +245,25 @@ fn trailers_outcome(protocol: Protocol, trailers: &HeaderMap) -> Option<Outcome>
     if protocol == Protocol::Http {
         return None;
     }
-    let code = header_number(trailers, &GRPC_STATUS)?;
+    let code = grpc_code(trailers)?;
     Some(Outcome {
-        // Codes that gRPC does not define count as `UNKNOWN` (2).
-        class: Class::of_grpc(i32::try_from(code).unwrap_or(2)),
+        class: Class::of_grpc(code.into()),
         retry_after: header_number(trailers, &GRPC_PUSHBACK).map(Duration::from_millis),
+    })
+}
+
+/// The status of a call. All refusals with a code of the application count as `FAILED_PRECONDITION`.
+fn grpc_code(trailers: &HeaderMap) -> Option<Code> {
+    Some(match header_number(trailers, &GRPC_STATUS)? {
+        0 => Code::Ok,
+        // Some applications use HTTP's codes.
+        500..600 => Code::Unknown,
+        17.. => Code::FailedPrecondition,
+        code => match HandlerError::of(trailers) {
+            Some(HandlerError::Business(500..600) | HandlerError::Plain) => Code::Unknown,
+            Some(HandlerError::Business(_)) => Code::FailedPrecondition,
+            None => Code::from_i32(code as i32),
+        },
     })
 }
 

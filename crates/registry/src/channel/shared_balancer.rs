@@ -347,7 +347,11 @@ mod tests {
     struct CountingProbe(Arc<AtomicU64>);
 
     impl Probe for CountingProbe {
-        async fn probe(&self, _key: InstanceKey, _endpoint: &Endpoint) -> Result<(), String> {
+        async fn probe(
+            &self,
+            _key: InstanceKey,
+            _endpoint: &Endpoint,
+        ) -> Result<(), health::Failure> {
             self.0.fetch_add(1, Ordering::Relaxed);
             Ok(())
         }
@@ -362,7 +366,11 @@ mod tests {
     }
 
     impl Probe for Arc<SlowProbe> {
-        async fn probe(&self, _key: InstanceKey, _endpoint: &Endpoint) -> Result<(), String> {
+        async fn probe(
+            &self,
+            _key: InstanceKey,
+            _endpoint: &Endpoint,
+        ) -> Result<(), health::Failure> {
             let running = self.running.fetch_add(1, Ordering::Relaxed) + 1;
             self.running_max.fetch_max(running, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_millis(1)).await;

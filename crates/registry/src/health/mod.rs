@@ -11,11 +11,14 @@
 //! On a connection with a quiet stream, the checks replace HTTP/2 pings: gRPC servers written in Go
 //! close a connection after a few pings without other traffic.
 
+mod once;
 mod probe;
 mod schedule;
 
 #[doc(hidden)]
-pub use probe::{TRACE_ID, unsampled_headers};
+pub use once::check_once;
+#[doc(hidden)]
+pub use probe::{Failure, TRACE_ID, accepts_connection, unsampled_headers};
 use std::{
     collections::{HashMap, VecDeque},
     pin::pin,
@@ -138,7 +141,14 @@ async fn check<P: Probe>(
     let Some(endpoint) = view.endpoint.clone() else {
         return (view, Ok(()));
     };
-    let found = timeout(limit, probe.probe(view.key, &endpoint)).await;
-    let found = found.unwrap_or_else(|_elapsed| Err(format!("no response within {limit:?}")));
-    (view, found)
+    let found = within(limit, probe.probe(view.key, &endpoint)).await;
+    (view, found.map_err(|failure| failure.to_string()))
+}
+
+async fn within(
+    limit: Duration,
+    check: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    let late = |_elapsed| Failure::NoAnswer(format!("no response within {limit:?}"));
+    timeout(limit, check).await.map_err(late)?
 }

@@ -6,7 +6,7 @@ use catena_middleware::{
     Deadline, Error, Reason, RequestContext, Result, protocol::Protocol, reasons,
 };
 use catena_telemetry::trace::Span;
-use http::{Response, StatusCode};
+use http::{Response, StatusCode, header};
 use tonic::body::Body;
 
 use super::{
@@ -34,7 +34,12 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
     pub(super) async fn send_once(&self, retries: u32) -> Result<Response<Body>> {
         let attempt = Attempt::start(self.method, self.response_deadline)?;
         let service = &self.method.service;
-        let Some(permit) = service.limit.acquire().await else {
+        let limit = if self.may_be_stream() {
+            &service.stream_limit
+        } else {
+            &service.limit
+        };
+        let Some(permit) = limit.acquire().await else {
             attempt.end(Outcome::Unknown);
             let counters = &self.method.counters;
             counters.count_refusal(Refusal::Concurrency);
@@ -74,6 +79,17 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
             Err(error) => {
                 attempt.end(self.outcome_of_error(&error, retries));
                 Err(error)
+            }
+        }
+    }
+
+    /// Most servers send no headers until a stream has its first message, which can take hours.
+    fn may_be_stream(&self) -> bool {
+        match S::PROTOCOL {
+            Protocol::Grpc => self.call.may_be_stream(),
+            Protocol::Http => {
+                let accepted = self.call.head().headers.get(header::ACCEPT);
+                accepted.is_some_and(|kinds| kinds.as_bytes().starts_with(b"text/event-stream"))
             }
         }
     }
@@ -169,6 +185,7 @@ impl Attempt {
             Outcome::Success => Some(true),
             Outcome::Failure => Some(false),
             Outcome::Timeout => self.counts_timeout.then_some(false),
+            Outcome::Exhausted => self.method.settings.has_own_breaker.then_some(false),
             Outcome::Unknown => None,
         };
         let MethodState {

@@ -6,7 +6,10 @@ use catena_middleware::{
     Error,
     protocol::{Protocol, grpc_code, grpc_status},
 };
-use catena_registry::{balance::Class, channel};
+use catena_registry::{
+    balance::Class,
+    channel::{self, HandlerError},
+};
 use http::{HeaderMap, Response, StatusCode};
 use tonic::{Code, Status, body::Body};
 
@@ -19,6 +22,9 @@ pub(super) enum Outcome {
     /// The method works. That includes errors that the caller has caused.
     Success,
     Failure,
+    /// `RESOURCE_EXHAUSTED`. One client can cause it, with its quota or a large message, so it opens
+    /// only a breaker that a document has set.
+    Exhausted,
     /// The deadline has passed.
     Timeout,
     /// The request shows nothing, for example because the caller has cancelled it.
@@ -46,6 +52,9 @@ impl Outcome {
     pub(super) fn of_trailers(trailers: &HeaderMap) -> Self {
         let is_of_shard = |status: Status| Error::from(status).metadata().contains_key(SHARD);
         match grpc_code(trailers).map_or(Self::Failure, Self::of_code) {
+            Self::Failure | Self::Exhausted if HandlerError::of(trailers).is_some() => {
+                Self::Success
+            }
             // The method may work for the users of all other shards.
             Self::Failure | Self::Timeout if grpc_status(trailers).is_some_and(is_of_shard) => {
                 Self::Unknown
@@ -56,6 +65,7 @@ impl Outcome {
 
     pub(super) fn of_code(code: Code) -> Self {
         match Class::of_grpc(code as i32) {
+            _ if code == Code::ResourceExhausted => Self::Exhausted,
             Class::Failure | Class::Unreachable if code == Code::DeadlineExceeded => Self::Timeout,
             Class::Failure | Class::Unreachable => Self::Failure,
             Class::Success => Self::Success,
@@ -125,7 +135,7 @@ mod tests {
             (1, Outcome::Unknown),
             (4, Outcome::Timeout),
             (5, Outcome::Success),
-            (8, Outcome::Failure),
+            (8, Outcome::Exhausted),
             (13, Outcome::Failure),
             (14, Outcome::Failure),
             (15, Outcome::Failure),

@@ -21,6 +21,9 @@ use crate::hash_key::HashKey;
 /// The default number of concurrent calls.
 const CONCURRENCY: u32 = 256;
 
+/// The default limit of streams that wait for their first message.
+const STREAMS: u32 = 10_000;
+
 /// The settings for calls to one service.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(
@@ -36,6 +39,8 @@ pub(crate) struct ServiceSettings {
     idempotent: Vec<String>,
     #[serde(deserialize_with = "concurrency")]
     concurrency: Option<u32>,
+    #[serde(deserialize_with = "concurrency")]
+    streams: Option<u32>,
     // These are the fields of `ProtectionSettings`. With `#[serde(flatten)]`, unknown keys would
     // not be refused.
     #[serde(deserialize_with = "word_or_table")]
@@ -89,6 +94,7 @@ impl ServiceSettings {
             read_only: or(self.read_only, weaker.read_only),
             idempotent: or(self.idempotent, weaker.idempotent),
             concurrency: self.concurrency.or(weaker.concurrency),
+            streams: self.streams.or(weaker.streams),
             breaker: self.breaker.or(weaker.breaker),
             retries: self.retries.or(weaker.retries),
             hedge: self.hedge.or(weaker.hedge),
@@ -166,6 +172,12 @@ impl ServiceSettings {
     /// The most calls that wait for the service at the same time.
     pub(crate) fn concurrency(&self) -> u32 {
         self.concurrency.unwrap_or(CONCURRENCY)
+    }
+
+    /// Ordinary gRPC calls without a deadline count as streams too, so a configured `concurrency`
+    /// must limit them unless `streams` is set.
+    pub(crate) fn streams(&self) -> u32 {
+        self.streams.or(self.concurrency).unwrap_or(STREAMS)
     }
 
     /// The name under which the settings mention a method: its full name or the last part of it.
