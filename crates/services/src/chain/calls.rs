@@ -126,7 +126,14 @@ impl<T: Send + 'static> Calls<T> {
 }
 
 /// Makes a call. Its span has only the host, because the path of a webhook is often its password.
-pub(crate) async fn send(client: WebClient, mut request: Request<Bytes>) -> Outcome {
+///
+/// Any status that `is_result` does not accept counts as a failure in traces and alerts: a refused key
+/// stops the business as surely as a broken server does.
+pub(crate) async fn send(
+    client: WebClient,
+    mut request: Request<Bytes>,
+    is_result: fn(u16) -> bool,
+) -> Outcome {
     let host = request
         .uri()
         .authority()
@@ -148,7 +155,7 @@ pub(crate) async fn send(client: WebClient, mut request: Request<Bytes>) -> Outc
     if let Some(call) = call {
         let status = outcome.as_ref().map(Response::status);
         call.finish(match &status {
-            Ok(status) => Some(status.as_str()).filter(|_| status.is_server_error()),
+            Ok(status) => Some(status.as_str()).filter(|_| !is_result(status.as_u16())),
             Err(_) => Some("UNREACHABLE"),
         });
     }
@@ -158,6 +165,11 @@ pub(crate) async fn send(client: WebClient, mut request: Request<Bytes>) -> Outc
 #[cfg(test)]
 mod tests {
     use std::future::{pending, ready};
+
+    use axum::{Router, routing::post};
+    use catena_telemetry::trace::{Recorder, Sampling};
+    use http::StatusCode;
+    use tokio::net::TcpListener;
 
     use super::*;
 
@@ -185,5 +197,35 @@ mod tests {
             }]
         ));
         assert_eq!(calls.progress(), Progress::Idle);
+    }
+
+    #[tokio::test]
+    async fn refused_key_counts_as_a_failure_but_a_declined_card_does_not() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let answer = async |status: String| status.parse::<StatusCode>().unwrap();
+        tokio::spawn(axum::serve(listener, Router::new().route("/", post(answer))).into_future());
+
+        let recorder = Recorder::new(Sampling::default());
+        recorder.start_figures();
+        let client = WebClient::new(&url.parse().unwrap()).unwrap();
+        for (status, errors) in [("200", 0), ("402", 0), ("401", 1), ("500", 1)] {
+            let request = Request::post(&url).body(status.into()).unwrap();
+            let call = send(client.clone(), request, |status| {
+                matches!(status, 200 | 402)
+            });
+            let span = recorder.tracer("payment").accept(None, SpanKind::Internal);
+            span.scope(call).await.unwrap();
+
+            let calls = recorder
+                .take_figures()
+                .into_iter()
+                .filter(|figures| figures.kind == Kind::Call);
+            assert_eq!(
+                calls.map(|figures| figures.errors).sum::<u32>(),
+                errors,
+                "{status}"
+            );
+        }
     }
 }

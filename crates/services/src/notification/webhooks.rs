@@ -123,7 +123,11 @@ impl Receiver {
         let request = Request::post(&self.url).header(header::CONTENT_TYPE, "application/json");
         let request = self.keys.sign(request, &webhook.event_id, &webhook.body);
         let request = request.body(webhook.body.into());
-        let call = send(self.client.clone(), request.map_err(Error::internal)?);
+        let call = send(
+            self.client.clone(),
+            request.map_err(Error::internal)?,
+            |status| matches!(status, 200..300),
+        );
         self.calls
             .start(webhook.id, webhook.failures, &webhook.trace, call);
         Ok(())

@@ -100,11 +100,16 @@ impl Provider {
         let request = request
             .body(body.to_string().into())
             .map_err(Error::internal)?;
+        let is_result: fn(u16) -> bool = match charge.state {
+            Held => |status| matches!(status, 200 | 201 | 204 | 400 | 402 | 422),
+            Refused => |status| matches!(status, 200 | 201 | 204 | 404),
+            _ => |status| matches!(status, 200 | 201 | 204),
+        };
         self.calls.start(
             id,
             charge.state,
             &charge.trace,
-            send(self.client.clone(), request),
+            send(self.client.clone(), request, is_result),
         );
         Ok(())
     }
