@@ -20,8 +20,8 @@ use crate::{
     Registrar, Registration, RegistrationState, RegistryOptions, Result, ServiceInfo, ServiceName,
     ServiceSettings, Snapshot, Subscriber, Ulid, Watcher,
     discover::{
-        DiskCache, FollowedServices, Lister, Listing, RecentSearch, ServiceWatch, StoredInstance,
-        UnreadableKey, View,
+        AddressOwners, DiskCache, FollowedServices, Lister, Listing, RecentSearch, ServiceWatch,
+        StoredInstance, UnreadableKey, View,
     },
     layout::{self, EntryKind, Prefixes},
     model::check_name,
@@ -41,6 +41,7 @@ struct Inner {
     options: RegistryOptions,
     disk_cache: Option<Arc<DiskCache>>,
     followed_services: Arc<FollowedServices>,
+    address_owners: Arc<AddressOwners>,
     registered: Mutex<Vec<TrackedRegistration>>,
     recent_search: RecentSearch,
     tasks: TaskTracker,
@@ -74,6 +75,10 @@ impl Registry {
             .transpose()?;
         let disk_cache = disk_cache.map(Arc::new);
 
+        let followed_services = Arc::new(FollowedServices::new(disk_cache.clone()));
+        let address_owners =
+            AddressOwners::new(kv.clone(), &options.namespace, followed_services.clone());
+
         let (status_sender, status) = store::status_channel();
         let closing = CancellationToken::new();
         let context = StoreContext {
@@ -88,7 +93,8 @@ impl Registry {
             inner: Arc::new(Inner {
                 store: context,
                 options,
-                followed_services: Arc::new(FollowedServices::new(disk_cache.clone())),
+                followed_services,
+                address_owners: Arc::new(address_owners),
                 disk_cache,
                 registered: Mutex::default(),
                 recent_search: RecentSearch::default(),
@@ -173,6 +179,30 @@ impl Registry {
     /// The keys of a service that discovery cannot read.
     pub async fn unreadable_keys(&self, service: &ServiceName) -> Result<Vec<UnreadableKey>> {
         self.lister().unreadable(service).await
+    }
+
+    /// The addresses in the folders of a service that are no instances, and the registrations that are
+    /// not honoured as they are written.
+    #[doc(hidden)]
+    pub async fn remarks(&self, service: &ServiceName) -> Result<Vec<UnreadableKey>> {
+        self.lister().remarks(service).await
+    }
+
+    /// The instances that callers keep after an outage, although the store no longer has them.
+    #[doc(hidden)]
+    pub async fn kept_instances(&self, service: &ServiceName) -> Result<Vec<Arc<Instance>>> {
+        self.lister().kept_instances(service).await
+    }
+
+    /// The instance with this id or address, if it is up and has registered since it was drained.
+    /// Otherwise, the reason.
+    #[doc(hidden)]
+    pub async fn successor(
+        &self,
+        service: &ServiceName,
+        id: &str,
+    ) -> Result<Result<Instance, &'static str>> {
+        self.lister().successor(service, id).await
     }
 
     /// The services of [`listing`](Self::listing), for callers that ask often. Those that need a search
@@ -327,6 +357,7 @@ impl Registry {
             self.inner.options.keep_last,
             self.inner.store.status.clone(),
             self.inner.disk_cache.clone(),
+            self.inner.address_owners.clone(),
         );
 
         let followed_services = self.inner.followed_services.clone();

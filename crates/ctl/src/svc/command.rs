@@ -12,6 +12,7 @@ use catena_util::task::try_join_all;
 use super::{
     overrides, prefixes,
     text::{BASIC_COLUMNS, COLUMNS, cell, has_attributes, row, status_of},
+    wait,
 };
 
 /// Subcommands of `catena ctl svc`.
@@ -20,8 +21,8 @@ pub(crate) enum Command {
     /// List services, or the instances of one
     ///
     /// Services that other frameworks have registered are included. The columns for versions,
-    /// zones and labels appear if an instance has any. Registrations that cannot be read are
-    /// reported on the standard error stream, with the reason.
+    /// zones and labels appear if an instance has any. Registrations that cannot be read, and
+    /// addresses that get no calls, are reported on the standard error stream, with the reason.
     Ls {
         /// The service; without it, all services are listed
         service: Option<String>,
@@ -55,6 +56,11 @@ pub(crate) enum Command {
         #[arg(long, conflicts_with_all = ["enabled", "weight", "status"])]
         clear: bool,
     },
+    /// Wait until an instance is registered, and passes its health check
+    ///
+    /// An instance that was drained must have registered again since, so the key of the old process
+    /// does not count. This machine must reach the instance. With TLS, only a connection is opened.
+    Wait(wait::Options),
     /// Name further prefixes under which services register
     #[command(subcommand)]
     Prefix(prefixes::Command),
@@ -90,6 +96,7 @@ pub(crate) async fn run(registry: &Registry, command: Command) -> Result<()> {
             };
             overrides::set(registry, &ServiceName::lenient(&service)?, &id, change).await
         }
+        Command::Wait(options) => wait::run(registry, &options).await,
         Command::Prefix(command) => prefixes::run(registry, command).await,
     }
 }
@@ -97,18 +104,40 @@ pub(crate) async fn run(registry: &Registry, command: Command) -> Result<()> {
 /// The most services that `ls` reads at the same time.
 const CONCURRENT_SERVICES_MAX: usize = 16;
 
+/// What `ls` shows of a service.
+struct Details {
+    registered: Arc<[Arc<Instance>]>,
+    kept: Vec<Arc<Instance>>,
+    remarks: Vec<UnreadableKey>,
+}
+
+async fn details(registry: &Registry, service: &ServiceName) -> Result<Details> {
+    let (snapshot, kept, remarks) = tokio::try_join!(
+        registry.instances(service),
+        registry.kept_instances(service),
+        registry.remarks(service)
+    )?;
+    Ok(Details {
+        registered: snapshot.instances,
+        kept,
+        remarks,
+    })
+}
+
 async fn services(registry: &Registry) -> Result<()> {
     let listing = registry.listing().await?;
-    let mut snapshots = Vec::new();
+    let mut all = Vec::new();
     for group in listing.services.chunks(CONCURRENT_SERVICES_MAX) {
-        snapshots
-            .extend(try_join_all(group.iter().map(|service| registry.instances(service))).await?);
+        all.extend(try_join_all(group.iter().map(|service| details(registry, service))).await?);
     }
 
     let mut rows = vec![["SERVICE", "INSTANCES", "VERSIONS"].map(str::to_owned)];
     let (mut has_versions, mut warnings) = (false, Vec::new());
-    for (service, snapshot) in listing.services.iter().zip(snapshots) {
-        let instances = snapshot.instances;
+    for (service, details) in listing.services.iter().zip(all) {
+        let instances = [&details.registered[..], &details.kept].concat();
+        if !details.remarks.is_empty() {
+            warnings.push(format!("note: discovery skips something in the keys of {service}: see `catena ctl svc ls {service}`"));
+        }
         warnings.extend(clash(service, &instances));
         warnings.extend(local_address(service, &instances));
         let versions = instances.iter().map(|instance| instance.version.as_str());
@@ -139,9 +168,13 @@ async fn services(registry: &Registry) -> Result<()> {
 }
 
 async fn instances(registry: &Registry, service: &ServiceName) -> Result<()> {
-    let instances = registry.instances(service).await?.instances;
+    let details = details(registry, service).await?;
+    let instances = [&details.registered[..], &details.kept].concat();
     let mut rows = vec![COLUMNS.map(str::to_owned)];
     rows.extend(instances.iter().map(|instance| row(instance)));
+    for [_id, _endpoints, state, ..] in rows.iter_mut().rev().take(details.kept.len()) {
+        state.push_str(", kept after an outage");
+    }
     if !instances.iter().any(|instance| has_attributes(instance)) {
         for row in &mut rows {
             row[BASIC_COLUMNS..].fill(String::new());
@@ -155,6 +188,9 @@ async fn instances(registry: &Registry, service: &ServiceName) -> Result<()> {
         .into_iter()
         .for_each(crate::print_to_stderr);
     warn_of(&registry.unreadable_keys(service).await?);
+    for UnreadableKey { key, reason, .. } in &details.remarks {
+        crate::print_to_stderr(format!("note: {}: {}", cell(key), cell(reason)));
+    }
 
     if instances.is_empty() {
         let known = registry.service_names(Duration::ZERO).await?;

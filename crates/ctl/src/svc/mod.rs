@@ -4,5 +4,6 @@ mod command;
 mod overrides;
 mod prefixes;
 mod text;
+mod wait;
 
 pub(crate) use command::{Command, run};

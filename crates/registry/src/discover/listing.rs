@@ -14,7 +14,10 @@ use catena_client::{
 use catena_util::task::try_join_all;
 use parking_lot::Mutex;
 
-use super::{ServiceInfo, area_reader::visit_area, search::Search, service_table::ServiceTable};
+use super::{
+    ServiceInfo, area_reader::visit_area, kept::notices, search::Search,
+    service_table::ServiceTable,
+};
 use crate::{
     Endpoint, Instance, Layout, Result, ServiceName,
     layout::{
@@ -146,6 +149,8 @@ impl Lister<'_> {
         let searched = self.search().await?;
         services.extend(searched.services);
         unreadable.extend(searched.unreadable);
+        let kept = notices::read(self.kv, self.namespace, None).await?;
+        services.extend(kept.into_iter().map(|instance| instance.service));
 
         let services = Vec::from_iter(services);
         for group in services.chunks(CONCURRENT_SERVICES_MAX) {
@@ -185,7 +190,7 @@ impl Lister<'_> {
         service: &ServiceName,
         id: &str,
     ) -> Result<Option<StoredInstance>> {
-        let mut table = self.table(service).await?;
+        let mut table = self.table_with_kept(service).await?;
         let instances = table.instances();
         let with_id = instances.iter().find(|instance| instance.id == id);
         let at_address = instances.iter().find(|instance| {
@@ -255,7 +260,7 @@ impl Lister<'_> {
     }
 
     /// Reads all keys of a service.
-    async fn table(&self, service: &ServiceName) -> Result<ServiceTable> {
+    pub(super) async fn table(&self, service: &ServiceName) -> Result<ServiceTable> {
         let prefixes = Prefixes::read(self.kv, self.namespace).await?;
         let table = ServiceTable::new(self.namespace, service.clone(), &prefixes, Duration::ZERO);
         let ranges = table.ranges();
@@ -288,7 +293,7 @@ impl Lister<'_> {
         Ok(endpoints.all(|endpoint| addresses.contains(&endpoint.address())))
     }
 
-    async fn read(&self, range: RangeRequest) -> Result<Vec<KeyValueView>> {
+    pub(super) async fn read(&self, range: RangeRequest) -> Result<Vec<KeyValueView>> {
         let response = self.kv.range(range).await?;
         Ok(response.kvs.iter().map(|kv| kv.view()).collect())
     }

@@ -37,6 +37,7 @@ pub(super) fn merge(mut candidates: Vec<Candidate<'_>>) -> Vec<Cow<'_, Instance>
     let ranks = (candidates.first().map(rank), candidates.last().map(rank));
     let has_several_ranks = ranks.0 != ranks.1;
 
+    let ordinary_weight = average_weight(&candidates);
     let mut address_owners: HashMap<String, (bool, Layout)> = HashMap::new();
     let mut ids: HashSet<Cow<'_, str>> = HashSet::with_capacity(candidates.len());
     let mut instances = Vec::with_capacity(candidates.len());
@@ -65,12 +66,29 @@ pub(super) fn merge(mut candidates: Vec<Candidate<'_>>) -> Vec<Cow<'_, Instance>
             }
             merged.to_mut().id = id;
         }
+        if let Some(weight) = ordinary_weight.filter(|_| candidate.entry.has_unset_weight) {
+            merged.to_mut().weight = weight;
+        }
         address_owners.extend(addresses.into_iter().map(|address| (address, rank)));
         instances.push(merged);
     }
 
     instances.sort_by(|a, b| a.id.cmp(&b.id));
     instances
+}
+
+/// The average of the weights that are set, if any is.
+fn average_weight(candidates: &[Candidate<'_>]) -> Option<u32> {
+    let weights = candidates
+        .iter()
+        .filter(|candidate| !candidate.entry.has_unset_weight)
+        .map(|candidate| candidate.entry.instance.weight as usize)
+        .filter(|weight| *weight > 0);
+    let average = weights
+        .clone()
+        .sum::<usize>()
+        .checked_div(weights.count())?;
+    average.try_into().ok()
 }
 
 #[cfg(test)]
@@ -81,10 +99,7 @@ mod tests {
     fn entry(layout: Layout, id: &str, endpoints: &[&str]) -> Entry {
         let endpoints = endpoints.iter().map(|text| text.parse().unwrap()).collect();
         let service = ServiceName::new("user").unwrap();
-        Entry {
-            layout,
-            instance: Instance::new(service, id, endpoints),
-        }
+        Entry::new(layout, Instance::new(service, id, endpoints))
     }
 
     fn ids(entries: &[(Entry, bool)]) -> Vec<String> {

@@ -10,7 +10,8 @@
 //! - `pages` reads ranges that may hold the data of applications.
 //! - `listing` lists the services in the store, and the keys that cannot be read.
 //! - `search` finds the services outside the shared prefixes; `recent_search` keeps its last result.
-//! - `grace` keeps instances whose leases expire after an outage of the store.
+//! - `inspect` tells operators what discovery has skipped, and whether an instance was replaced.
+//! - `kept` keeps instances whose leases expire after an outage of the store.
 //! - `merge` combines the entries of all layouts into one list of instances.
 //! - `disk_cache` stores the last known instances in a file, which is used only if the store is
 //!   unreachable at start.
@@ -18,7 +19,8 @@
 mod area_reader;
 mod disk_cache;
 mod followed_services;
-mod grace;
+mod inspect;
+mod kept;
 mod listing;
 mod merge;
 mod overrides;
@@ -36,6 +38,7 @@ use async_trait::async_trait;
 pub(crate) use self::{
     disk_cache::DiskCache,
     followed_services::FollowedServices,
+    kept::AddressOwners,
     listing::Lister,
     recent_search::RecentSearch,
     service_watch::{ServiceWatch, View},

@@ -5,7 +5,7 @@
 //! because it is most likely alive and about to register again:
 //!
 //! - the store was restored or wiped ([`History::Lost`]);
-//! - its lease has expired after an outage. Such a row is in its grace period; see [`grace`](super::grace).
+//! - its lease has expired after an outage. Such a row is in its grace period; see [`kept`](super::kept).
 //!
 //! Copies of instances, instances of other services and the data of applications are only counted.
 
@@ -23,7 +23,7 @@ use catena_client::{
 use tokio::time::Instant;
 
 use super::{
-    grace::GRACE_PERIOD,
+    kept::GRACE_PERIOD,
     merge::{Candidate, merge},
     overrides::Overrides,
 };
@@ -191,18 +191,53 @@ impl ServiceTable {
     }
 
     /// The rows in a grace period, each with the address of its instance.
-    pub(super) fn rows_in_grace(&self) -> Vec<(RowKey, String)> {
+    pub(super) fn rows_in_grace(&self) -> Vec<(RowKey, Endpoint)> {
         let in_grace = self.rows.iter().filter(|(_, row)| row.is_in_grace);
         in_grace
             .filter_map(|(key, row)| {
-                Some((key.clone(), row.instance()?.endpoints.first()?.address()))
+                Some((key.clone(), row.instance()?.endpoints.first()?.clone()))
             })
             .collect()
     }
 
+    /// The instances that are only retained.
+    pub(super) fn kept_rows(&self) -> Vec<(RowKey, Instance)> {
+        let kept = self
+            .rows
+            .iter()
+            .filter(|(_, row)| row.retained_until.is_some());
+        kept.filter_map(|(key, row)| Some((key.clone(), row.instance()?.clone())))
+            .collect()
+    }
+
+    /// The instances as the store has them, without their overrides, and each with its lease.
+    pub(super) fn stored_instances(&self) -> impl Iterator<Item = (&Instance, i64)> {
+        let stored = self
+            .rows
+            .values()
+            .filter(|row| row.retained_until.is_none());
+        stored.filter_map(|row| Some((row.instance()?, row.lease)))
+    }
+
+    /// Adds an instance that another process keeps.
+    pub(super) fn add_kept(&mut self, instance: Instance) {
+        let key = (Area::Root, Bytes::from(instance.id.clone()));
+        self.rows.entry(key).or_insert(Row {
+            content: RowContent::Entry(Box::new(Entry::new(crate::Layout::GoZero, instance))),
+            revision: 0,
+            retained_until: Some(Instant::now()),
+            lease: 0,
+            is_in_grace: false,
+        });
+    }
+
     /// Removes a row, unless its instance has registered again.
-    pub(super) fn drop_row_in_grace(&mut self, key: &RowKey) {
-        if self.rows.get(key).is_some_and(|row| row.is_in_grace) {
+    pub(super) fn drop_kept_row(&mut self, key: &RowKey) {
+        if self
+            .rows
+            .get(key)
+            .is_some_and(|row| row.retained_until.is_some())
+        {
             self.rows.remove(key);
         }
     }
@@ -215,16 +250,12 @@ impl ServiceTable {
             return;
         }
 
-        let stored = self
-            .rows
-            .values()
-            .filter(|row| row.retained_until.is_none());
-        let addresses: BTreeSet<String> = stored
-            .filter_map(Row::instance)
-            .flat_map(|instance| instance.endpoints.iter().map(Endpoint::address))
+        let addresses: BTreeSet<String> = self
+            .stored_instances()
+            .flat_map(|(instance, _)| instance.endpoints.iter().map(Endpoint::address))
             .collect();
-        for (key, address) in in_grace {
-            if addresses.contains(&address) {
+        for (key, endpoint) in in_grace {
+            if addresses.contains(&endpoint.address()) {
                 self.rows.remove(&key);
             }
         }

@@ -58,7 +58,7 @@ use tracing::{debug, info, warn};
 use super::{
     DiskCache, Snapshot,
     area_reader::{AreaReader, AreaState, Reading},
-    grace::Grace,
+    kept::{AddressOwners, Grace},
     service_table::{History, ServiceTable},
 };
 use crate::{
@@ -140,6 +140,7 @@ impl ServiceWatch {
         retention: Duration,
         store_status: watch::Receiver<StoreStatus>,
         disk_cache: Option<Arc<DiskCache>>,
+        owners: Arc<AddressOwners>,
     ) -> (Self, watch::Receiver<View>) {
         let recoveries = store_status.borrow().recoveries;
         let (views, view) = watch::channel(View {
@@ -147,7 +148,7 @@ impl ServiceWatch {
             first_read_done: false,
         });
         let task = Self {
-            grace: Mutex::new(Grace::new(kv.clone())),
+            grace: Mutex::new(Grace::new(owners, service.clone())),
             kv,
             namespace: namespace.to_owned(),
             prefixes_revision: 0,

@@ -46,6 +46,8 @@ use catena_client::pb::KeyValueView;
 
 pub(crate) use copy::{EntryKind, go_zero_prefix, is_copy};
 use foreign::{Key, Place};
+#[doc(hidden)]
+pub use prefixes::version_advice;
 pub(crate) use prefixes::{PREFIX, Prefixes};
 pub use settings::{Override, ServiceSettings, StoredOverride};
 
@@ -234,6 +236,38 @@ pub(crate) fn slot_prefix(namespace: &str, service: &ServiceName) -> String {
 pub(crate) struct Entry {
     pub(crate) layout: Layout,
     pub(crate) instance: Instance,
+    /// Whether its weight was written as 0. It then gets the average weight of the other instances.
+    pub(crate) has_unset_weight: bool,
+    /// What the registration says, but is not honoured as it is written.
+    pub(crate) remarks: Vec<String>,
+}
+
+impl Entry {
+    pub(crate) fn new(layout: Layout, instance: Instance) -> Self {
+        Self {
+            layout,
+            instance,
+            has_unset_weight: false,
+            remarks: Vec::new(),
+        }
+    }
+
+    /// kratos has no field for the state, and its own clients call every instance. So Catena does too.
+    fn of_kratos(instance: Instance) -> Self {
+        let state = foreign::State::read(|name| instance.metadata.get(name).cloned());
+        let mut entry = Self::new(Layout::Kratos, instance);
+        if state.is_disabled || state.status != crate::Status::Up {
+            entry
+                .remarks
+                .push("the state in the metadata is ignored, as in kratos".to_owned());
+        }
+        if entry.instance.metadata.contains_key("weight") {
+            entry
+                .remarks
+                .push("the weight is no whole number, and is ignored".to_owned());
+        }
+        entry
+    }
 }
 
 /// Why a key or its value cannot be decoded.
@@ -285,14 +319,14 @@ pub(crate) fn decode(
     }
 
     let mut entry = match area {
-        Area::Native => Some(Entry {
-            layout: Layout::Native,
-            instance: native::decode(service, rest, value_text(&kv.value)?)?,
-        }),
-        Area::Kratos => Some(Entry {
-            layout: Layout::Kratos,
-            instance: kratos::decode(service, value_text(&kv.value)?)?,
-        }),
+        Area::Native => {
+            let instance = native::decode(service, rest, value_text(&kv.value)?)?;
+            Some(Entry::new(Layout::Native, instance))
+        }
+        Area::Kratos => Some(Entry::of_kratos(kratos::decode(
+            service,
+            value_text(&kv.value)?,
+        )?)),
         Area::Root => foreign::read(Place::NamedFolder, service, rest, kv)?,
         Area::Plain => foreign::read(Place::Plain, service, rest, kv)?,
         Area::Added(_) => foreign::read(Place::AddedPrefix, service, rest, kv)?,

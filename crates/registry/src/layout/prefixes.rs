@@ -106,9 +106,32 @@ impl Prefixes {
 /// Whether a folder within that of a service has instances of the same service. Any other folder
 /// belongs to a service with a longer name.
 pub(super) fn is_part_of_service(subfolder: &str) -> bool {
-    let number = subfolder.trim_start_matches(['v', 'V']);
-    let is_version = number.starts_with(|c: char| c.is_ascii_digit()) && !number.contains('/');
-    is_version || ["", "latest", "providers"].contains(&subfolder)
+    is_version(subfolder) || ["", "latest", "providers"].contains(&subfolder)
+}
+
+fn is_version(folder: &str) -> bool {
+    let number = folder.trim_start_matches(['v', 'V']);
+    number.starts_with(|c: char| c.is_ascii_digit()) && !number.contains('/')
+}
+
+/// If the name of a service contains its version, says how a route can reach the next version too.
+#[doc(hidden)]
+pub fn version_advice(service: &str) -> Option<String> {
+    if !service.split(['/', ':']).skip(1).any(is_version) {
+        return None;
+    }
+
+    let joinable = service
+        .rsplit_once('/')
+        .filter(|(_, last)| is_version(last));
+    Some(
+        match joinable.and_then(|(folder, _)| folder.rsplit_once('/')) {
+            Some((prefix, name)) => format!(
+                "to join all versions, run `catena ctl svc prefix add {prefix}/`, and route to the service {name}"
+            ),
+            None => "add the next version to `services` before you release it".to_owned(),
+        },
+    )
 }
 
 /// What [`Error::BadName`] calls a prefix.

@@ -169,6 +169,11 @@ pub(super) async fn warnings(lookup: &Lookup<'_>, effect: &Effect, names: Names)
     }
 
     let (known, has_registry) = lookup.known(table).await;
+    let tied = Vec::from_iter(
+        named
+            .iter()
+            .filter_map(|(path, name)| check_version(path, name)),
+    );
     named.retain(|_, name| !known.services.contains(*name));
     let services = named.into_iter().filter_map(|(path, name)| {
         let near = nearest(name, &known.services).map(String::as_str);
@@ -177,7 +182,16 @@ pub(super) async fn warnings(lookup: &Lookup<'_>, effect: &Effect, names: Names)
     });
     let routes = routes.into_iter();
     let routes = routes.filter_map(|(path, route)| check_route(&path, route, &known));
-    services.chain(routes).collect()
+    services.chain(tied).chain(routes).collect()
+}
+
+/// A route to `/shop/1.0.0` has no instance once the service registers as `/shop/1.0.1`.
+fn check_version(path: &str, service: &str) -> Option<String> {
+    let advice =
+        catena_registry::layout::version_advice(service).filter(|_| path.contains(".routes."))?;
+    Some(format!(
+        "{path}: {service} is one version of a service, so the next version gets no requests: {advice}"
+    ))
 }
 
 fn check_route(path: &str, route: &str, known: &KnownNames) -> Option<String> {

@@ -24,6 +24,12 @@ const HOLDER_WORDS: [&str; 9] = [
     "skydns",
 ];
 
+/// Words in the keys of settings that have the address of another server.
+const SETTING_WORDS: [&str; 14] = [
+    "broker", "cache", "conf", "config", "database", "db", "etcd", "kafka", "mongo", "mq", "mysql",
+    "postgres", "redis", "setting",
+];
+
 /// How the ids begin that people give to instances.
 const INSTANCE_WORDS: [&str; 3] = ["instance", "node", "server"];
 
@@ -92,6 +98,7 @@ impl<'a> Key<'a> {
 
         is_of_go_zero
             || self.has_uuid()
+            || (self.id == address.host && self.id.parse::<std::net::IpAddr>().is_ok())
             || self.id.contains(&address.port.to_string())
             || self.id.starts_with(service)
             || INSTANCE_WORDS.iter().any(|word| self.id.starts_with(word))
@@ -115,19 +122,58 @@ impl<'a> Key<'a> {
         lease != 0 && self.id == format!("{lease:x}") && self.id != lease.to_string()
     }
 
-    /// Whether a word of the key suggests a lock, a session or the like, also in camel case.
+    /// Whether a word of the key suggests a lock, a session or the like.
     pub(super) fn mentions_holder(self) -> bool {
+        let is_holder =
+            |word: &String| is_one_of(word, &LOCK_WORDS) || is_one_of(word, &HOLDER_WORDS);
+        !self.folder.ends_with(".rpc") && self.words().iter().any(is_holder)
+    }
+
+    /// Whether the last word says so, as in `cron-lock`.
+    pub(super) fn is_named_like_lock(self, service: &str) -> bool {
+        let words = self.own_words(service);
+        self.id.ends_with(char::is_alphabetic)
+            && words
+                .last()
+                .is_some_and(|word| is_one_of(word, &LOCK_WORDS))
+    }
+
+    /// Whether a word says so, as in `stock-db` or `config/upstream`.
+    pub(super) fn is_named_like_setting(self, service: &str) -> bool {
+        // A random id can have the letters `db`, and `db-1` is the name of a host.
+        !self.id.contains(|c: char| c.is_ascii_digit())
+            && self
+                .own_words(service)
+                .iter()
+                .any(|word| is_one_of(word, &SETTING_WORDS))
+    }
+
+    /// The words that a person has chosen, apart from those in the name of the service.
+    fn own_words(self, service: &str) -> Vec<String> {
+        if self.has_usual_id() {
+            return Vec::new();
+        }
+        let of_service = Key::split(service).words();
+        let mut words = self.words();
+        words.retain(|word| !of_service.contains(word));
+        words
+    }
+
+    /// The words in lower case. A capital letter begins a word too.
+    fn words(self) -> Vec<String> {
         let mut spaced = String::new();
         for c in format!("{}/{}", self.folder, self.id).chars() {
             if c.is_ascii_uppercase() {
                 spaced.push(' ');
             }
-            spaced.push(c);
+            spaced.push(c.to_ascii_lowercase());
         }
 
-        let mut words = spaced.split(|c: char| !c.is_ascii_alphabetic());
-        !self.folder.ends_with(".rpc")
-            && words.any(|word| is_one_of(word, &LOCK_WORDS) || is_one_of(word, &HOLDER_WORDS))
+        let words = spaced.split(|c: char| !c.is_ascii_alphabetic());
+        words
+            .filter(|word| !word.is_empty())
+            .map(str::to_owned)
+            .collect()
     }
 
     pub(super) fn has_folder_named(self, name: &str) -> bool {

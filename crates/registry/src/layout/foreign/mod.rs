@@ -14,15 +14,17 @@
 //!
 //! - `address` reads the spellings of an address.
 //! - `key` splits a key, and knows what ids look like.
-//! - `value` reads the fields of a value.
+//! - `value` reads the fields of a value, and `state` its availability and its weight.
 //! - `reader` decides whether a key is a registration, and makes the instance.
 
 mod address;
 mod key;
 mod reader;
+mod state;
 #[cfg(test)]
 mod tests;
 mod value;
 
 pub(crate) use key::Key;
-pub(crate) use reader::{Place, is_registration, read};
+pub(crate) use reader::{Place, is_registration, read, why_skipped};
+pub(super) use state::State;

@@ -8,7 +8,7 @@ use super::{
     value::{Form, Value},
 };
 use crate::{
-    Endpoint, Instance, Layout, Scheme, ServiceName, Status, WEIGHT_DEFAULT, WEIGHT_MAX,
+    Endpoint, Instance, Layout, Scheme, ServiceName, WEIGHT_DEFAULT,
     layout::{Entry, Unreadable, value_text},
 };
 
@@ -43,12 +43,52 @@ pub(crate) fn read(
     id: &str,
     kv: &KeyValueView,
 ) -> Result<Option<Entry>, Unreadable> {
-    // Somebody has asked for this name, so its own folders do not make the key a lock.
-    if Key::split(id).is_lock(kv.lease) {
+    if other_purpose(service, id, kv.lease).is_some() {
         return Ok(None);
     }
     let found = recognise(place, kv)?;
     Ok(found.map(|(candidate, addresses)| candidate.into_entry(place, service, id, &addresses)))
+}
+
+/// What a key is, if its name says that it is no instance. Somebody has asked for the service by name,
+/// so only the `id` after that name counts.
+fn other_purpose(service: &ServiceName, id: &str, lease: i64) -> Option<&'static str> {
+    let key = Key::split(id);
+    if key.is_lock(lease) || key.is_named_like_lock(service.as_str()) {
+        return Some("a lock or an election");
+    }
+    (lease == 0 && key.is_named_like_setting(service.as_str())).then_some("a setting")
+}
+
+/// Why [`read`] has found no instance, if the key has an address all the same.
+pub(crate) fn why_skipped(service: &ServiceName, id: &str, kv: &KeyValueView) -> Option<String> {
+    let key = Key::split(str::from_utf8(&kv.key).ok()?);
+    let candidate = Candidate {
+        key,
+        lease: kv.lease,
+        value: value_text(&kv.value).and_then(Value::parse).ok()?,
+    };
+    let address = candidate
+        .addresses()
+        .first()?
+        .endpoint(Scheme::Grpc)
+        .address();
+
+    let reason = match other_purpose(service, id, kv.lease) {
+        Some(purpose) => format!("the key looks like {purpose}"),
+        None if !Key::split(id).folder.is_empty() => {
+            return Some(format!(
+                "{address} is in a folder of its own: see `catena ctl svc ls {}`",
+                key.folder
+            ));
+        }
+        None if kv.lease == 0 => "the key has no lease, so it may be a setting".to_owned(),
+        None => "the value does not look like a registration".to_owned(),
+    };
+    let folder = str::from_utf8(&kv.key).ok()?.strip_suffix(id)?;
+    Some(format!(
+        "{reason}; if it is an instance, run `etcdctl put {folder}{address} {address}`"
+    ))
 }
 
 /// Like [`read`], for a caller that does not need the instance.
@@ -212,19 +252,24 @@ impl Candidate<'_> {
         };
         let instance = Instance {
             version: value.version,
-            weight: value.weight.unwrap_or(default_weight).min(WEIGHT_MAX),
-            enabled: !value.is_disabled,
-            status: if value.is_unhealthy {
-                Status::Down
-            } else {
-                Status::Up
-            },
+            weight: value
+                .state
+                .weight
+                .filter(|weight| *weight > 0)
+                .unwrap_or(default_weight),
+            enabled: !value.state.is_disabled,
+            status: value.state.status,
             region: value.region,
             zone: value.zone,
             metadata: value.labels,
             ..Instance::new(service.clone(), id, endpoints)
         };
-        Entry { layout, instance }
+        Entry {
+            layout,
+            instance,
+            has_unset_weight: value.state.weight == Some(0) && default_weight == WEIGHT_DEFAULT,
+            remarks: value.state.remarks,
+        }
     }
 
     fn endpoints(&self, place: Place, addresses: &[Address]) -> Vec<Endpoint> {

@@ -166,7 +166,13 @@ async fn running_process_follows_changes_of_the_prefixes() {
 
 #[tokio::test(start_paused = true)]
 async fn settings_and_elections_in_the_folder_of_a_service_are_no_instances() {
-    for (key, lease) in [("stock/redis", 0), ("stock/leader", LEASE)] {
+    for (key, lease) in [
+        ("stock/redis", 0),
+        ("stock/stock-db", 0),
+        ("/services/stock/config/upstream", 0),
+        ("stock/leader", LEASE),
+        ("stock/cronLock", LEASE),
+    ] {
         let registry = registry_with(key, "10.0.0.1:80", lease).await;
         let found = registry.instances(&"stock".parse().unwrap()).await.unwrap();
         assert!(found.instances.is_empty() && found.skipped == 0, "{key}");
@@ -219,6 +225,107 @@ async fn override_of_the_short_name_reaches_the_long_name() {
         let stored = registry.stored_instance(&long, "h:1").await.unwrap();
         assert!(!stored.unwrap().instance.enabled, "{id}");
         registry.clear_override(&short, id).await.unwrap();
+    }
+}
+
+/// I3
+#[tokio::test(start_paused = true)]
+async fn every_address_in_a_folder_is_an_instance_or_is_reported() {
+    let stock = "stock".parse().unwrap();
+    for folder in ["stock", "/services/stock", "stock/v1"] {
+        for id in [
+            "a",
+            "web-1",
+            "node1",
+            "7",
+            "10.0.0.1",
+            "10.0.0.1:80",
+            "redis",
+            "leader",
+        ] {
+            for value in [
+                "10.0.0.1:80",
+                "http://10.0.0.1:80",
+                r#"{"addr":"10.0.0.1:80","x":1}"#,
+            ] {
+                for lease in [0, LEASE] {
+                    let registry = registry_with(&format!("{folder}/{id}"), value, lease).await;
+                    let found = registry.instances(&stock).await.unwrap();
+                    let remarks = registry.remarks(&stock).await.unwrap();
+                    let mentions = found.instances.len() + found.skipped + remarks.len();
+                    assert_eq!(mentions, 1, "{folder}/{id} {value} {lease}");
+                }
+            }
+        }
+    }
+}
+
+/// I4
+#[tokio::test(start_paused = true)]
+async fn state_and_weight_are_honoured_or_reported() {
+    for (field, is_callable, remarks) in [
+        (r#""status":"UP""#, true, 0),
+        (r#""Status":"DOWN""#, false, 0),
+        (r#""metadata":{"state":"draining"}"#, false, 0),
+        (r#""enabled":"false""#, false, 0),
+        (r#""healthy":0"#, false, 0),
+        (r#""disabled":true"#, false, 0),
+        (r#""status":2"#, true, 1),
+        (r#""weight":-1"#, true, 1),
+        (r#""weight":0.2"#, true, 1),
+    ] {
+        let value = format!(r#"{{"addr":"10.0.0.1:80",{field}}}"#);
+        let registry = registry_with("/stock/10.0.0.1:80", &value, LEASE).await;
+        let instance = only_instance(&registry, "/stock").await;
+        assert_eq!(instance.is_callable(), is_callable, "{field}");
+        assert_eq!(
+            registry.remarks(&instance.service).await.unwrap().len(),
+            remarks,
+            "{field}"
+        );
+    }
+}
+
+/// I4
+#[tokio::test(start_paused = true)]
+async fn weight_of_zero_gets_the_average_of_the_others() {
+    let store = Arc::new(FakeKv(FakeStore::new()));
+    for weight in [0, 2, 4] {
+        let value = format!(r#"{{"addr":"h:8{weight}","weight":{weight}}}"#);
+        store
+            .put(request::put(format!("stock/h:8{weight}"), value))
+            .await
+            .unwrap();
+    }
+    let registry = Registry::new(store, RegistryOptions::default()).unwrap();
+    let found = registry.instances(&"stock".parse().unwrap()).await.unwrap();
+    assert!(
+        found
+            .instances
+            .iter()
+            .map(|instance| instance.weight)
+            .eq([3, 2, 4])
+    );
+}
+
+/// I5
+#[tokio::test(start_paused = true)]
+async fn advised_prefix_reaches_the_next_version() {
+    for folder in ["/shop", "/grpclb/shop", "team/prod/shop"] {
+        assert_eq!(crate::layout::version_advice(folder), None);
+        let advice = crate::layout::version_advice(&format!("{folder}/1.0.0")).unwrap();
+        let prefix = advice
+            .split('`')
+            .nth(1)
+            .unwrap()
+            .rsplit(' ')
+            .next()
+            .unwrap();
+
+        let registry =
+            registry_with(&format!("{folder}/1.0.1/10.0.0.1:80"), "10.0.0.1:80", LEASE).await;
+        registry.add_prefix(prefix).await.unwrap();
+        only_instance(&registry, advice.rsplit(' ').next().unwrap()).await;
     }
 }
 

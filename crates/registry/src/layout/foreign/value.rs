@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value as Json};
 
+use super::state::State;
 use crate::layout::Unreadable;
 
 /// The names of the field with the address, by precedence.
@@ -42,12 +43,10 @@ pub(super) struct Value {
     pub(super) service: String,
     pub(super) protocol: String,
     pub(super) version: String,
-    pub(super) weight: Option<u32>,
+    pub(super) state: State,
     pub(super) region: Option<String>,
     pub(super) zone: Option<String>,
     pub(super) labels: BTreeMap<String, String>,
-    pub(super) is_disabled: bool,
-    pub(super) is_unhealthy: bool,
     /// Whether it has fields that registrations do not usually have.
     pub(super) has_other_fields: bool,
 }
@@ -61,7 +60,7 @@ impl Value {
 
         if text.bytes().all(|byte| byte.is_ascii_digit()) {
             return Ok(Self {
-                weight: weight(text),
+                state: State::read(|name| (name == "weight").then(|| text.to_owned())),
                 ..Self::default()
             });
         }
@@ -69,8 +68,7 @@ impl Value {
             let pairs =
                 BTreeMap::from_iter(text.split('&').filter_map(|pair| pair.split_once('=')));
             return Ok(Self {
-                weight: pairs.get("weight").copied().and_then(weight),
-                is_disabled: pairs.get("state") == Some(&"inactive"),
+                state: State::read(|name| pairs.get(name).map(ToString::to_string)),
                 ..Self::default()
             });
         }
@@ -95,13 +93,19 @@ impl Value {
         }
 
         let metadata = fields.take_objects(&["metadata", "meta", "tags", "labels"]);
+        let state = State::read(|name| match fields.0.get(name).or(metadata.get(name))? {
+            Json::Bool(flag) => Some(flag.to_string()),
+            other => text(other),
+        });
+        // Ordinary records have a `status` or a `state` too, so these two count as other fields.
+        fields.take(&["weight", "enable", "enabled", "healthy"]);
+
         let mut property = |names: &[&str]| {
             let in_metadata = || names.iter().find_map(|name| text(metadata.get(*name)?));
             fields.take_text(names).or_else(in_metadata)
         };
         let protocol = property(&["protocol", "scheme"]).unwrap_or_default();
         let version = property(&["version"]).unwrap_or_default();
-        let weight = property(&["weight"]).as_deref().and_then(weight);
 
         // Selectors compare texts, so metadata of other types is left out.
         let labels = metadata
@@ -112,7 +116,7 @@ impl Value {
             form,
             protocol: protocol.to_ascii_lowercase(),
             version,
-            weight,
+            state,
             labels: labels.collect(),
             addresses: fields.take_addresses(),
             service: fields
@@ -120,10 +124,6 @@ impl Value {
                 .unwrap_or_default(),
             region: fields.take_text(&["region"]),
             zone: fields.take_text(&["zone"]),
-            is_disabled: fields
-                .take(&["enable", "enabled"])
-                .contains(&Json::Bool(false)),
-            is_unhealthy: fields.take(&["healthy"]).contains(&Json::Bool(false)),
             has_other_fields: fields
                 .0
                 .keys()
@@ -221,10 +221,4 @@ fn text(value: &Json) -> Option<String> {
         Json::Array(values) => text(values.first()?),
         _ => None,
     }
-}
-
-/// Go writes 0 for a weight that nobody has set.
-fn weight(text: &str) -> Option<u32> {
-    let weight: f64 = text.parse().ok()?;
-    (weight > 0.0).then(|| weight.ceil() as u32)
 }

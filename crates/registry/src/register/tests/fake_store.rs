@@ -518,6 +518,7 @@ impl Kv for FakeKv {
                     header: content.header(),
                     id: request.id,
                     ttl: content.leases.get(&request.id).map_or(-1, remaining_secs),
+                    granted_ttl: content.leases.get(&request.id).map_or(0, |lease| lease.ttl),
                     ..LeaseTimeToLiveResponse::default()
                 }
             })

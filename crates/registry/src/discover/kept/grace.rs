@@ -10,35 +10,59 @@
 //! | its lease was not renewed | stays for [`GRACE_PERIOD`], while its port accepts connections |
 //!
 //! Catena's own registrations need none of this, because they return within seconds.
+//!
+//! While a service has kept instances, also after the store has lost its data, a *review* runs again and
+//! again. It drops the instances whose addresses are taken, and gives notice of the others.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use catena_client::{Kv, pb::LeaseTimeToLiveRequest, slow_store::AdaptiveTimeout};
-use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use tokio::{
-    net::TcpStream,
-    time::{Instant, sleep, timeout},
+use catena_util::task::spawn;
+use futures_util::{
+    FutureExt, StreamExt,
+    future::{BoxFuture, OptionFuture},
+    stream::FuturesUnordered,
+};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{AddressOwners, notices};
+use crate::{
+    Endpoint, Instance, ServiceName,
+    discover::service_table::{RowKey, ServiceTable},
+    health::accepts_connection,
 };
 
-use super::service_table::{RowKey, ServiceTable};
-
 /// gRPC's longest backoff is 144 seconds. The rest is for registering again.
-pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(180);
+pub(in crate::discover) const GRACE_PERIOD: Duration = Duration::from_secs(180);
 
 /// The shortest pause between two checks of a lease or of a port.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A review reads all services, perhaps from a slow store.
+const REVIEW_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The result of a check.
-pub(super) enum Finding {
-    Lease { id: i64, state: LeaseState },
-    Port { row: RowKey, is_open: bool },
+pub(in crate::discover) enum Finding {
+    Lease {
+        id: i64,
+        state: LeaseState,
+    },
+    Port {
+        row: RowKey,
+        is_open: bool,
+    },
+    Review {
+        taken: Vec<RowKey>,
+        withdrawn: BTreeSet<String>,
+    },
 }
 
 /// What the store says about a lease.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum LeaseState {
+pub(in crate::discover) enum LeaseState {
     /// It cannot become overdue within this time.
     Renewed(Duration),
     Overdue,
@@ -47,6 +71,13 @@ pub(super) enum LeaseState {
 }
 
 impl LeaseState {
+    pub(super) async fn read(kv: &dyn Kv, id: i64) -> catena_client::Result<Self> {
+        let lease = kv
+            .lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false })
+            .await?;
+        Ok(Self::of(lease.ttl, lease.granted_ttl))
+    }
+
     /// Clients renew a lease after a third of its TTL, so with less than a third left they have missed
     /// a renewal. Both times are in seconds.
     fn of(left: i64, granted: i64) -> Self {
@@ -68,20 +99,28 @@ enum Phase {
 }
 
 /// The checks for one service.
-pub(super) struct Grace {
-    kv: Arc<dyn Kv>,
+pub(in crate::discover) struct Grace {
+    owners: Arc<AddressOwners>,
+    service: ServiceName,
     store_timeout: Arc<AdaptiveTimeout>,
     phase: Phase,
     lease_checks: FuturesUnordered<BoxFuture<'static, Finding>>,
     port_checks: FuturesUnordered<BoxFuture<'static, Finding>>,
     /// The rows that have an entry in `port_checks`.
     checked_rows: BTreeSet<RowKey>,
+    /// A task, because it holds a lock that the other services need even while this one is busy.
+    review: Option<AbortOnDropHandle<Finding>>,
+    /// The ids for which this process may have written a notice.
+    noticed: BTreeSet<String>,
 }
 
 impl Grace {
-    pub(super) fn new(kv: Arc<dyn Kv>) -> Self {
+    pub(in crate::discover) fn new(owners: Arc<AddressOwners>, service: ServiceName) -> Self {
         Self {
-            kv,
+            owners,
+            service,
+            review: None,
+            noticed: BTreeSet::new(),
             store_timeout: Arc::new(AdaptiveTimeout::new(CHECK_TIMEOUT)),
             phase: Phase::Normal,
             lease_checks: FuturesUnordered::new(),
@@ -91,10 +130,15 @@ impl Grace {
     }
 
     /// Starts the checks that are due. Call it after each change of the table or of the store's status.
-    pub(super) fn update(&mut self, table: &mut ServiceTable, is_store_readable: bool) {
+    pub(in crate::discover) fn update(
+        &mut self,
+        table: &mut ServiceTable,
+        is_store_readable: bool,
+    ) {
         if !is_store_readable {
             self.phase = Phase::Outage;
             self.lease_checks.clear();
+            self.review = None;
             table.overdue_leases = table.foreign_leases();
         } else if self.phase == Phase::Outage {
             let until = Instant::now() + GRACE_PERIOD;
@@ -105,24 +149,45 @@ impl Grace {
         }
 
         table.drop_replaced_rows();
-        for (row, address) in table.rows_in_grace() {
+        for (row, endpoint) in table.rows_in_grace() {
             if self.checked_rows.insert(row.clone()) {
-                self.port_checks.push(check_port(row, address).boxed());
+                self.port_checks.push(check_port(row, endpoint).boxed());
             }
+        }
+        if is_store_readable && self.review.is_none() {
+            self.begin_review(table.kept_rows());
+        }
+    }
+
+    fn begin_review(&mut self, kept: Vec<(RowKey, Instance)>) {
+        let ids = BTreeSet::from_iter(kept.iter().map(|(_, instance)| instance.id.clone()));
+        let released = &self.noticed - &ids;
+        self.noticed.extend(ids);
+        if !self.noticed.is_empty() {
+            let review = review(self.owners.clone(), self.service.clone(), kept, released);
+            self.review = Some(AbortOnDropHandle::new(spawn(review)));
         }
     }
 
     /// Waits for the result of a check. Cancel-safe.
-    pub(super) async fn next(&mut self) -> Finding {
+    pub(in crate::discover) async fn next(&mut self) -> Finding {
         tokio::select! {
             Some(finding) = self.lease_checks.next() => finding,
             Some(finding) = self.port_checks.next() => finding,
+            Some(ended) = OptionFuture::from(self.review.as_mut()) => {
+                self.review = None;
+                ended.unwrap_or(Finding::Review { taken: Vec::new(), withdrawn: BTreeSet::new() })
+            }
             else => std::future::pending().await,
         }
     }
 
     /// Returns whether the table must be published, and passed to [`update`](Self::update).
-    pub(super) fn apply(&mut self, table: &mut ServiceTable, finding: Finding) -> bool {
+    pub(in crate::discover) fn apply(
+        &mut self,
+        table: &mut ServiceTable,
+        finding: Finding,
+    ) -> bool {
         match finding {
             Finding::Lease { id, state } => {
                 self.apply_lease(table, id, &state);
@@ -131,7 +196,14 @@ impl Grace {
             Finding::Port { row, is_open } => {
                 self.checked_rows.remove(&row);
                 if !is_open {
-                    table.drop_row_in_grace(&row);
+                    table.drop_kept_row(&row);
+                }
+                true
+            }
+            Finding::Review { taken, withdrawn } => {
+                self.noticed = &self.noticed - &withdrawn;
+                for row in &taken {
+                    table.drop_kept_row(row);
                 }
                 true
             }
@@ -163,23 +235,58 @@ impl Grace {
     }
 
     fn check_lease(&self, id: i64, pause: Duration) {
-        let kv = self.kv.clone();
+        let kv = self.owners.kv.clone();
         let store_timeout = self.store_timeout.clone();
         self.lease_checks.push(Box::pin(async move {
             sleep(pause).await;
-            let request = LeaseTimeToLiveRequest { id, keys: false };
-            let state = match store_timeout.run(kv.lease_time_to_live(request)).await {
-                Ok(lease) => LeaseState::of(lease.ttl, lease.granted_ttl),
-                Err(_) => LeaseState::Unknown,
-            };
+            let state = store_timeout.run(LeaseState::read(&*kv, id)).await;
+            let state = state.unwrap_or(LeaseState::Unknown);
             Finding::Lease { id, state }
         }));
     }
 }
 
+/// Reports taken addresses at once. Otherwise, it ends when the next review is due.
+async fn review(
+    owners: Arc<AddressOwners>,
+    service: ServiceName,
+    kept: Vec<(RowKey, Instance)>,
+    released: BTreeSet<String>,
+) -> Finding {
+    let mut taken = Vec::new();
+    let mut withdrawn = BTreeSet::new();
+    for (row, instance) in &kept {
+        match timeout(REVIEW_TIMEOUT, owners.is_taken(instance)).await {
+            Ok(Ok(true)) => {
+                tracing::info!(%service, id = instance.id, "another service has the address of a kept instance");
+                taken.push(row.clone());
+            }
+            Ok(Ok(false)) => {}
+            // The next review tries again.
+            Ok(Err(_)) | Err(_) => break,
+        }
+    }
+
+    if taken.is_empty() {
+        let instances = Vec::from_iter(kept.into_iter().map(|(_, instance)| instance));
+        let update = notices::update(
+            &*owners.kv,
+            &owners.namespace,
+            &service,
+            &instances,
+            &released,
+        );
+        if let Ok(Ok(())) = timeout(REVIEW_TIMEOUT, update).await {
+            withdrawn = released;
+        }
+        sleep(2 * CHECK_INTERVAL).await;
+    }
+    Finding::Review { taken, withdrawn }
+}
+
 /// Reports a closed port at once, and an open one when its next check is due.
-async fn check_port(row: RowKey, address: String) -> Finding {
-    let connected = timeout(CHECK_TIMEOUT, TcpStream::connect(address)).await;
+async fn check_port(row: RowKey, endpoint: Endpoint) -> Finding {
+    let connected = timeout(CHECK_TIMEOUT, accepts_connection(&endpoint)).await;
     let is_open = connected.is_ok_and(|stream| stream.is_ok());
     if is_open {
         sleep(2 * CHECK_INTERVAL).await;
