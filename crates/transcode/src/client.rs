@@ -14,6 +14,7 @@ use catena_middleware::{
     protocol::{AnnotatedGet, grpc_status},
     reasons,
 };
+use catena_registry::channel::EndsWithResponse;
 use catena_util::task::spawn;
 use futures_util::{
     Stream, StreamExt, TryFutureExt,
@@ -85,7 +86,7 @@ impl Call {
         )
     }
 
-    /// Calls a method that receives a stream of messages.
+    /// Calls a method that receives a stream of messages. Dropping the call cancels it.
     pub(super) fn with_stream(
         transport: &Transport,
         path: &Uri,
@@ -94,12 +95,9 @@ impl Call {
     ) -> Self {
         let frames =
             messages.map(|message| Ok::<_, Infallible>(Frame::data(with_prefix(&message))));
-        Self::new(
-            transport,
-            path,
-            metadata,
-            Request::new(Body::new(StreamBody::new(frames))),
-        )
+        let mut request = Request::new(Body::new(StreamBody::new(frames)));
+        request.extensions_mut().insert(EndsWithResponse);
+        Self::new(transport, path, metadata, request)
     }
 
     fn new(

@@ -5,9 +5,12 @@
 //! - The gateway sends WebSocket pings to the client, which every browser and library answers, and
 //!   disconnects a client that misses them for a minute, in which no message passes either.
 //! - While one side does not read, the gateway does not read from the other side either.
+//! - The client finishes its side with a message that says so, or by closing normally. Any other end
+//!   cancels the call, so that the service does not take half an upload for the whole.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+    task::Poll,
     time::Duration,
 };
 
@@ -54,6 +57,9 @@ pub trait Conversation: Send + Sync + 'static {
     /// The largest text message that a client may send, in bytes.
     const MESSAGE_BYTES_MAX: usize;
 
+    /// Whether any end of the connection finishes the client's side, as when a client leaves a chat.
+    const ENDS_WITH_CONNECTION: bool = false;
+
     /// A message of the gRPC stream.
     type Message: Send + 'static;
 
@@ -78,16 +84,18 @@ pub enum MessageAction<M> {
     Reply(M),
 }
 
-/// Detects clients that no longer answer pings.
+/// What both directions know about the client.
 #[derive(Default)]
-struct PingState {
+struct ClientState {
     /// The pings since the last message in either direction.
     unanswered: AtomicU32,
     /// Whether the gateway waits for the service, and so does not read the client's answers.
     is_reading_paused: AtomicBool,
+    /// Whether the client has finished its side.
+    has_finished: AtomicBool,
 }
 
-impl PingState {
+impl ClientState {
     /// Counts a ping. Returns false if the client has not answered the earlier ones.
     fn count_ping(&self) -> bool {
         self.is_reading_paused.load(Relaxed)
@@ -109,13 +117,17 @@ pub struct GrpcStream<M> {
 
 /// Creates the client's side of a gRPC stream: the sender for [`GrpcStream`], and the stream of
 /// messages for the service.
-pub fn request_stream<M: Send + 'static>() -> (
-    mpsc::Sender<Option<M>>,
-    impl Stream<Item = M> + Send + 'static,
+pub fn request_stream<C: Conversation>() -> (
+    mpsc::Sender<Option<C::Message>>,
+    impl Stream<Item = C::Message> + Send + 'static,
 ) {
     // While the service does not read, the gateway does not read from the client either.
-    let (sender, mut receiver) = mpsc::channel::<Option<M>>(1);
-    let messages = stream::poll_fn(move |cx| receiver.poll_recv(cx).map(Option::flatten));
+    let (sender, mut receiver) = mpsc::channel(1);
+    let messages = stream::poll_fn(move |cx| match receiver.poll_recv(cx) {
+        // The client has not finished. Dropping the response cancels the call, and drops this stream.
+        Poll::Ready(None) if !C::ENDS_WITH_CONNECTION => Poll::Pending,
+        polled => polled.map(Option::flatten),
+    });
     (sender, messages)
 }
 
@@ -137,18 +149,24 @@ pub fn respond<C: Conversation>(
         .max_frame_size(RECEIVED_BYTES_MAX);
     upgrade.on_upgrade(|mut socket| async move {
         let _permit = permit;
+        let client = ClientState::default();
         let close_frame = tokio::select! {
-            ended = relay(&mut socket, &conversation, &sender, &mut messages) => ended,
+            ended = relay(&mut socket, &conversation, &sender, &mut messages, &client) => ended,
             () = closing.cancelled() => {
                 Some(close_frame(close_code::AWAY, "the gateway is stopping"))
             }
         };
 
-        // The service ends the stream when it has processed all messages of the client.
-        drop(sender);
+        let end_call = async move {
+            if C::ENDS_WITH_CONNECTION || client.has_finished.load(Relaxed) {
+                // The service ends the stream when it has processed all messages of the client.
+                let _already_ended = tokio::join!(sender.send(None), read_to_end(&mut messages));
+            }
+            drop(messages);
+        };
         let _late = tokio::join!(
             close(socket, close_frame),
-            timeout(LAST_MESSAGES_TIMEOUT, read_to_end(&mut messages))
+            timeout(LAST_MESSAGES_TIMEOUT, end_call)
         );
     })
 }
@@ -160,12 +178,12 @@ async fn relay<C: Conversation>(
     conversation: &C,
     sender: &mpsc::Sender<Option<C::Message>>,
     messages: &mut BoxStream<'static, Result<C::Message, Status>>,
+    client: &ClientState,
 ) -> Option<CloseFrame> {
     let (to_client, from_client) = socket.split();
-    let pings = PingState::default();
     tokio::select! {
-        ended = send_to_service(from_client, conversation, sender, &pings) => ended,
-        ended = deliver(to_client, conversation, messages, sender, &pings) => ended,
+        ended = send_to_service(from_client, conversation, sender, client) => ended,
+        ended = deliver(to_client, conversation, messages, sender, client) => ended,
     }
 }
 
@@ -174,14 +192,14 @@ async fn send_to_service<C: Conversation>(
     mut from_client: impl Stream<Item = Result<WsMessage, axum::Error>> + Unpin,
     conversation: &C,
     sender: &mpsc::Sender<Option<C::Message>>,
-    ping_state: &PingState,
+    client: &ClientState,
 ) -> Option<CloseFrame> {
     let refuse_large = || {
         let reason = format!("a message can have up to {} bytes", C::MESSAGE_BYTES_MAX);
         Some(close_frame(close_code::SIZE, &reason))
     };
     while let Some(message) = from_client.next().await {
-        ping_state.on_message();
+        client.on_message();
         let text = match message {
             Ok(WsMessage::Text(text)) if text.len() > C::MESSAGE_BYTES_MAX => {
                 return refuse_large();
@@ -192,7 +210,12 @@ async fn send_to_service<C: Conversation>(
                 return Some(close_frame(close_code::UNSUPPORTED, reason));
             }
             Ok(WsMessage::Ping(_) | WsMessage::Pong(_)) => continue,
-            Ok(WsMessage::Close(_)) => return None,
+            Ok(WsMessage::Close(frame)) => {
+                // A browser sends 1001 when its page is closed, and no code for `close()`.
+                let is_normal = frame.is_none_or(|frame| frame.code == close_code::NORMAL);
+                client.has_finished.fetch_or(is_normal, Relaxed);
+                return None;
+            }
             Err(error) if error.to_string().starts_with(TOO_LARGE) => return refuse_large(),
             // The message is malformed, or the connection is lost.
             Err(error) => return Some(close_frame(close_code::PROTOCOL, &error.to_string())),
@@ -203,14 +226,15 @@ async fn send_to_service<C: Conversation>(
             Err(error) => return Some(close_frame(close_code::INVALID, &error)),
         };
 
-        ping_state.is_reading_paused.store(true, Relaxed);
+        client.has_finished.fetch_or(message.is_none(), Relaxed);
+        client.is_reading_paused.store(true, Relaxed);
         if sender.send(message).await.is_err() {
             // The service has ended the stream, and `deliver` returns the reason.
             return std::future::pending().await;
         }
 
-        ping_state.on_message();
-        ping_state.is_reading_paused.store(false, Relaxed);
+        client.on_message();
+        client.is_reading_paused.store(false, Relaxed);
     }
     None
 }
@@ -221,7 +245,7 @@ async fn deliver<C: Conversation>(
     conversation: &C,
     messages: &mut BoxStream<'static, Result<C::Message, Status>>,
     sender: &mpsc::Sender<Option<C::Message>>,
-    ping_state: &PingState,
+    client: &ClientState,
 ) -> Option<CloseFrame> {
     let mut pings = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
     // After a delay, one ping is sent, not all that were missed.
@@ -234,7 +258,7 @@ async fn deliver<C: Conversation>(
                     Ok(MessageAction::Deliver(text)) => {
                         // Pings wait behind unread messages. The timeout of writes ends a client that
                         // reads nothing.
-                        ping_state.on_message();
+                        client.on_message();
                         WsMessage::Text(text)
                     }
                     Ok(MessageAction::Reply(reply)) => {
@@ -248,7 +272,7 @@ async fn deliver<C: Conversation>(
                 Some(Err(status)) => return Some(error_frame(&status.into())),
                 None => return Some(conversation.end()),
             },
-            _ = pings.tick() => match ping_state.count_ping() {
+            _ = pings.tick() => match client.count_ping() {
                 true => WsMessage::Ping(Vec::new().into()),
                 false => return None,
             },
@@ -320,11 +344,11 @@ mod tests {
     /// conversation ends, or `None` if it has not ended after some minutes.
     async fn end_without_pongs(texts: usize) -> Option<Option<CloseFrame>> {
         // The service never reads from `_input`.
-        let (sender, _input) = request_stream::<String>();
+        let (sender, _input) = request_stream::<Texts>();
         let texts = (0..texts).map(|_| Ok::<_, axum::Error>(WsMessage::Text("hi".into())));
         let from_client = stream::iter(texts).chain(stream::pending());
         let mut messages = stream::pending::<Result<String, Status>>().boxed();
-        let pings = PingState::default();
+        let pings = ClientState::default();
         let ended = async {
             tokio::select! {
                 ended = send_to_service(from_client, &Texts, &sender, &pings) => ended,
@@ -345,7 +369,7 @@ mod tests {
     #[tokio::test]
     async fn a_text_above_the_limit_of_the_library_is_too_large() {
         let handler = |upgrade: WebSocketUpgrade| async move {
-            let (sender, _input) = request_stream::<String>();
+            let (sender, _input) = request_stream::<Texts>();
             let messages = stream::pending::<Result<String, Status>>().boxed();
             let stream = GrpcStream { sender, messages };
             let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
@@ -396,13 +420,13 @@ mod tests {
 
     #[tokio::test]
     async fn client_ends_its_side_while_the_service_still_sends() {
-        let (sender, messages) = request_stream();
+        let (sender, messages) = request_stream::<Texts>();
         let sent = async {
-            sender.send(Some(1)).await.unwrap();
-            sender.send(Some(2)).await.unwrap();
+            sender.send(Some("1".into())).await.unwrap();
+            sender.send(Some("2".into())).await.unwrap();
             sender.send(None).await.unwrap();
         };
         let (received, ()) = tokio::join!(messages.collect::<Vec<_>>(), sent);
-        assert_eq!(received, [1, 2]);
+        assert_eq!(received, ["1", "2"]);
     }
 }

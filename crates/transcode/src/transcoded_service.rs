@@ -113,7 +113,7 @@ impl TranscodedService {
         let upgrade = Upgrade::from_request_parts(&mut head, &()).await?;
         let upgrade = upgrade.0.ok_or_else(|| Error::of(&WEBSOCKET_REQUIRED))?;
         let permit = long_requests::acquire_permit()?;
-        let (sender, input) = relay::request_stream();
+        let (sender, input) = relay::request_stream::<WebSocketTranscoder>();
         let call = Call::with_stream(&self.transport, &fields.binding().path, metadata, input);
         let messages = websocket::to_json(call.begin(), format);
         let stream = GrpcStream { sender, messages };

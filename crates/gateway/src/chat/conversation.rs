@@ -30,7 +30,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn open(
     mut service: ChatServiceClient<Transport>,
 ) -> Result<GrpcStream<Message>, Error> {
-    let (sender, input) = request_stream();
+    let (sender, input) = request_stream::<Chat>();
     let response = timeout(OPEN_TIMEOUT, service.bidirectional_chat(input)).await;
     let response = response.map_err(|_late| Error::of(&reasons::DEADLINE_EXCEEDED))??;
     Ok(GrpcStream {
@@ -62,6 +62,8 @@ impl Conversation for Chat {
     /// The chat service has lower limits for the fields, but JSON can write one byte as six, such
     /// as `\u0001`.
     const MESSAGE_BYTES_MAX: usize = 32 << 10;
+
+    const ENDS_WITH_CONNECTION: bool = true;
 
     type Message = Message;
 

@@ -28,8 +28,6 @@ pub(crate) async fn respond(
     closing: CancellationToken,
     permit: OwnedSemaphorePermit,
 ) -> Result<Response> {
-    let stopped =
-        || Error::of(&reasons::UPSTREAM_UNAVAILABLE).with_source("the gateway is stopping");
     let first = closing.run_until_cancelled(call.message()).await;
     let first = match first.ok_or_else(stopped)? {
         Ok(first) => first.unwrap_or_default(),
@@ -52,4 +50,8 @@ pub(crate) async fn respond(
     let parts = stream::once(ready(Ok(first))).chain(rest);
     let content_type = [(header::CONTENT_TYPE, content_type)];
     Ok((UNBUFFERED, metadata, content_type, Body::from_stream(parts)).into_response())
+}
+
+pub(super) fn stopped() -> Error {
+    Error::of(&reasons::UPSTREAM_UNAVAILABLE).with_source("the gateway is stopping")
 }

@@ -23,7 +23,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::ResponseFormat;
-use crate::{client::Call, metadata};
+use crate::{
+    client::{Call, Messages},
+    metadata,
+};
 
 /// The content type of server-sent events.
 const EVENTS: &str = "text/event-stream";
@@ -59,7 +62,13 @@ pub(crate) async fn respond(
         _permit: permit,
     });
 
-    let replies = stream::iter(first.map(Ok)).chain(call.into_messages());
+    // An `EventSource` reconnects if the event `end` is missing. Lines have no such mark.
+    let rest = if as_events {
+        call.into_messages()
+    } else {
+        fail_at_closing(call, closing.clone())
+    };
+    let replies = stream::iter(first.map(Ok)).chain(rest);
     let replies = replies.then(move |message| writer.clone().write(message));
     Ok(match as_events {
         true => {
@@ -82,12 +91,23 @@ pub(crate) async fn respond(
         }
         false => {
             let lines = replies.map(|(_, reply)| [&reply[..], b"\n"].concat());
-            let lines = lines.take_until(closing.cancelled_owned());
             let content_type = [(header::CONTENT_TYPE, "application/x-ndjson")];
             let body = Body::from_stream(lines.map(Ok::<_, Infallible>));
             (UNBUFFERED, metadata, content_type, body).into_response()
         }
     })
+}
+
+/// The remaining messages, which end with an error if the gateway stops.
+fn fail_at_closing(call: Call, closing: CancellationToken) -> Messages {
+    Box::pin(stream::try_unfold(
+        (call, closing),
+        async |(mut call, closing)| {
+            let message = closing.run_until_cancelled(call.message()).await;
+            let message = message.ok_or_else(super::download::stopped)??;
+            Ok(message.map(|message| (message, (call, closing))))
+        },
+    ))
 }
 
 /// Writes the messages of a response.
