@@ -11,10 +11,14 @@ use http::Extensions;
 pub struct CallRules {
     /// For fields of the request, the claim of the token that sets them.
     pub claims: BTreeMap<String, String>,
-    /// Whether a body with a field that the message lacks is refused.
+    /// Whether a body with a field that the message lacks is refused, and a query that misspells one.
     pub refuses_unknown_fields: bool,
     /// Whether instances are called even if their registrations do not say gRPC.
     pub assumes_grpc: bool,
+    /// Whether requests and responses are those of a Gin handler with the generated structs.
+    pub follows_gin: bool,
+    /// Whether a successful response is the message itself, without `code` and `message`.
+    pub omits_envelope: bool,
 }
 
 impl CallRules {
@@ -23,6 +27,8 @@ impl CallRules {
             claims: BTreeMap::new(),
             refuses_unknown_fields: false,
             assumes_grpc: false,
+            follows_gin: false,
+            omits_envelope: false,
         };
         extensions.get::<Arc<Self>>().map_or(&NONE, Arc::as_ref)
     }

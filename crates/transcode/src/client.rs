@@ -28,6 +28,8 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Status, body::Body};
 use tower::ServiceExt;
 
+use crate::response::application_error;
+
 /// The largest message that a service may send, in bytes. It is the default of most gRPC libraries.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
@@ -237,7 +239,8 @@ impl Call {
                 false => Err(invalid("the last message is incomplete")),
             };
         }
-        let status = grpc_status(&trailers);
+        let status =
+            grpc_status(&trailers).map(|status| application_error::with_code(status, &trailers));
         Err(status.unwrap_or_else(|| invalid("the response has no status")))
     }
 }

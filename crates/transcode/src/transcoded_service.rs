@@ -16,11 +16,11 @@ use http::{Request, request::Parts};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    WEBSOCKET_REQUIRED,
+    CallRules, WEBSOCKET_REQUIRED,
     binding::Binding,
     client::Call,
     metadata,
-    request::RequestFields,
+    request::{RequestFields, gin},
     response::{ResponseFormat, download, event_stream},
     schema::method_cache::MethodCache,
     websocket::{self, WebSocketTranscoder},
@@ -60,19 +60,29 @@ impl TranscodedService {
         request: Request<Body>,
     ) -> Result<Response> {
         let (head, body) = request.into_parts();
-        let format = ResponseFormat::new(binding.clone(), self.transport.clone(), &head.headers);
-        let fields = RequestFields::new(binding.clone(), &head, parameters)?;
+        let format = ResponseFormat::new(binding.clone(), self.transport.clone(), &head);
         if binding.method.is_client_streaming() {
+            let fields = RequestFields::new(binding.clone(), &head, parameters)?;
             return Box::pin(self.open_websocket(head, fields, format)).await;
         }
 
-        let body = match http_body::Body::is_end_stream(&body) {
+        let mut body = match http_body::Body::is_end_stream(&body) {
             true => Bytes::new(),
             false => body::read(body).await?,
         };
-        if !body.is_empty() {
-            content::admit_postponed(&head, binding.takes_http_body)?;
+        let follows_gin = CallRules::of(&head.extensions).follows_gin && !binding.takes_http_body;
+        let mut form = Vec::new();
+        if follows_gin
+            && let Some(fields) = Box::pin(gin::form_fields(&head.headers, &body)).await?
+        {
+            form = fields;
+            body.clear();
         }
+        if !body.is_empty() {
+            let takes_any_type = binding.takes_http_body || (follows_gin && gin::is_json(&body));
+            content::admit_postponed(&head, takes_any_type)?;
+        }
+        let fields = RequestFields::with_form(binding.clone(), &head, parameters, form)?;
 
         let metadata = metadata::of_request(&head)?;
         let message = binding

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catena_middleware::error::Error;
-use futures_util::TryStreamExt;
+use futures_util::StreamExt;
 
 use super::{client::Messages, request::RequestFields, response::ResponseFormat};
 use crate::relay::{Conversation, MessageAction};
@@ -43,9 +43,12 @@ impl Conversation for WebSocketTranscoder {
 /// wait for reflection.
 pub(super) fn to_json(messages: Messages, format: ResponseFormat) -> Messages {
     let format = Arc::new(format);
-    Box::pin(messages.and_then(move |message| {
+    Box::pin(messages.then(move |message| {
         let format = format.clone();
-        async move { Ok(format.json(message).await?) }
+        async move {
+            let message = message.map_err(|status| format.plain_error(status))?;
+            Ok(format.json(message).await?)
+        }
     }))
 }
 

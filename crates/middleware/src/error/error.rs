@@ -28,6 +28,8 @@ pub(super) struct Parts {
     pub(super) headers: HeaderMap,
     /// A JSON array with the details of a gRPC status that the other fields do not represent.
     pub(super) grpc_details: Option<String>,
+    /// Replaces the HTTP status in the field `code` of the JSON.
+    pub(super) application_code: Option<i64>,
     pub(super) source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
@@ -39,6 +41,14 @@ impl Error {
             reason.name,
             reason.message(Language::current()),
         )
+    }
+
+    /// Gives the JSON a `code` of the application. The HTTP status stays.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_application_code(mut self, code: i64) -> Self {
+        self.0.application_code = Some(code);
+        self
     }
 
     /// An error with an HTTP status, a reason in UPPER_SNAKE case, and a message for people.
@@ -56,6 +66,7 @@ impl Error {
             retry_after: None,
             headers: HeaderMap::new(),
             grpc_details: None,
+            application_code: None,
             source: None,
         }))
     }

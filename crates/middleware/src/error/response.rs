@@ -48,7 +48,15 @@ impl IntoResponse for Error {
             details: self.violations(),
         };
 
-        let mut body = serde_json::to_vec(&body).expect("strings and numbers can be serialised");
+        let body = match self.0.application_code {
+            Some(code) => {
+                let mut fields = serde_json::json!(body);
+                fields["code"] = code.into();
+                serde_json::to_vec(&fields)
+            }
+            None => serde_json::to_vec(&body),
+        };
+        let mut body = body.expect("strings and numbers can be serialised");
         if let Some(details) = &self.0.grpc_details {
             // The key takes the place of the closing brace.
             body.pop();

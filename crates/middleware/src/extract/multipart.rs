@@ -61,14 +61,40 @@ impl<S: Send + Sync> FromRequest<S> for Multipart {
 
     async fn from_request(request: Request<Body>, _state: &S) -> Result<Self> {
         let (head, body) = request.into_parts();
-        let boundary = boundary(&head.headers).ok_or_else(|| unsupported(MEDIA_TYPE))?;
+        let boundary = Self::boundary(&head.headers).ok_or_else(|| unsupported(MEDIA_TYPE))?;
         let body = body::read(body).await?;
+        let (fields, files) = Self::parts(boundary, body, PARTS_MAX).await?;
+        Ok(Self {
+            fields: TextFields::new(fields)?,
+            files,
+        })
+    }
+}
+
+impl Multipart {
+    /// The text that separates the parts of a form. `None` if the body is not a form.
+    #[doc(hidden)]
+    pub fn boundary(headers: &HeaderMap) -> Option<String> {
+        let kind = text(headers, header::CONTENT_TYPE)?;
+        let boundary = parameter(kind, "boundary").filter(|boundary| !boundary.is_empty())?;
+        media_type(headers)
+            .eq_ignore_ascii_case(MEDIA_TYPE)
+            .then_some(boundary)
+    }
+
+    /// The fields and the files of a form. A name can be repeated.
+    #[doc(hidden)]
+    pub async fn parts(
+        boundary: String,
+        body: Bytes,
+        parts_max: usize,
+    ) -> Result<(Vec<(String, String)>, Vec<UploadedFile>)> {
         let mut parts = multer::Multipart::new(once(ready(Ok::<_, Infallible>(body))), boundary);
 
         let (mut fields, mut files) = (Vec::new(), Vec::new());
         while let Some(part) = parts.next_field().await.map_err(|_invalid| malformed())? {
-            if part.index() == PARTS_MAX {
-                let message = format!("a form can have at most {PARTS_MAX} fields and files");
+            if part.index() == parts_max {
+                let message = format!("a form can have at most {parts_max} fields and files");
                 return Err(Error::of(&reasons::BODY_TOO_LARGE).with_message(message));
             }
 
@@ -100,24 +126,12 @@ impl<S: Send + Sync> FromRequest<S> for Multipart {
             }
         }
 
-        Ok(Self {
-            fields: TextFields::new(fields)?,
-            files,
-        })
+        Ok((fields, files))
     }
 }
 
 fn malformed() -> Error {
     Error::of(&reasons::BAD_REQUEST).with_message("the body is not a valid form")
-}
-
-/// The text that separates the parts of a form. `None` if the body is not a form.
-fn boundary(headers: &HeaderMap) -> Option<String> {
-    let kind = text(headers, header::CONTENT_TYPE)?;
-    let boundary = parameter(kind, "boundary").filter(|boundary| !boundary.is_empty())?;
-    media_type(headers)
-        .eq_ignore_ascii_case(MEDIA_TYPE)
-        .then_some(boundary)
 }
 
 /// The value of a header. Browsers write the names of files in UTF-8.

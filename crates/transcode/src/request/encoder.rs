@@ -33,6 +33,8 @@ type Object = BTreeMap<String, Json>;
 pub(super) struct Encoder<'a, 'b> {
     /// Otherwise, unknown fields are ignored.
     pub(super) refuses_unknown_fields: bool,
+    /// Whether types such as `Timestamp` can also be objects, as their Go structs are.
+    pub(super) reads_go_structs: bool,
     out: Vec<u8>,
     /// The name of the current value in errors, such as `items[1].name`.
     path: String,
@@ -72,6 +74,7 @@ impl<'a, 'b> Encoder<'a, 'b> {
     ) -> Self {
         Self {
             refuses_unknown_fields: false,
+            reads_go_structs: false,
             out: Vec::with_capacity(BYTES_EXPECTED),
             path: String::new(),
             violations: Vec::new(),
@@ -139,6 +142,13 @@ impl<'a, 'b> Encoder<'a, 'b> {
     fn content(&mut self, message: &MessageDescriptor, json: &Json) -> Option<()> {
         match (WellKnown::of(message), json) {
             (None, Json::Object(values)) => self.fields(message, values),
+            (Some(kind), Json::Object(values))
+                if self.reads_go_structs
+                    && !kind.has_go_methods()
+                    && !values.contains_key("@type") =>
+            {
+                self.fields(message, values)
+            }
             (Some(WellKnown::Any), Json::Object(values)) => self.any(values)?,
             (Some(WellKnown::Duration | WellKnown::Timestamp), Json::Text(text)) => {
                 let text = StrDeserializer::<value::Error>::new(text);

@@ -7,6 +7,8 @@
 
 mod encoder;
 mod field_mask;
+mod field_path;
+pub(super) mod gin;
 mod named_user;
 mod parameter;
 mod request_fields;

@@ -1,73 +1,89 @@
-//! [`Parameter`]: a field that the query or the path sets.
+//! [`Parameter`]: a field that the query, a form or the path sets.
 
 use std::collections::BTreeMap;
 
 use catena_middleware::{
+    Language,
     error::{Error, Result},
-    extract::{
-        json::{self, Value as Json},
-        parse_pairs,
-    },
+    extract::json::{self, Value as Json},
+    validate::Violation,
 };
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, prost_types::Duration};
 
-use super::encoder::{Encoder, oneof_violation};
-use crate::fields::{WellKnown, resolve};
+use super::{
+    encoder::{Encoder, oneof_violation},
+    field_path::{FieldPath, Miss},
+    gin,
+};
+use crate::{CallRules, fields::WellKnown};
 
 /// A field, and its values as text.
 pub(super) struct Parameter {
     /// The name as the client has written it.
     name: String,
-    /// The fields of the messages around the field, the outermost first.
-    parents: Vec<FieldDescriptor>,
-    field: FieldDescriptor,
-    /// The key, for an entry of a map.
-    key: Option<String>,
+    target: FieldPath,
     texts: Vec<String>,
 }
 
 impl Parameter {
-    /// Finds the field at a path such as `filter.name`. The value for a key of a map is at
-    /// `labels[key]`. `None` if there is no such field.
-    pub(super) fn new(message: &MessageDescriptor, name: String, text: String) -> Option<Self> {
-        let (names, key) = match name.strip_suffix(']').and_then(|name| name.split_once('[')) {
-            Some((names, key)) => (names, Some(key)),
-            None => (name.as_str(), None),
-        };
-        let (field, parents) = resolve(message, names)?;
-        let key = match key {
-            // Some clients, such as axios, write a list as `ids[]=1&ids[]=2`.
-            Some("") if field.is_list() => None,
-            Some(_) if !field.is_map() => return None,
-            key => key.map(str::to_owned),
-        };
-
-        Some(Self {
-            name,
-            parents,
-            field,
-            key,
+    pub(super) fn new(
+        message: &MessageDescriptor,
+        name: &str,
+        text: String,
+        follows_gin: bool,
+    ) -> Result<Self, Miss> {
+        Ok(Self {
+            name: name.to_owned(),
+            target: FieldPath::parse(message, name, follows_gin)?,
             texts: vec![text],
         })
     }
 
-    /// The parameters of an encoded query that `is_wanted` accepts. As in grpc-gateway, unknown
-    /// parameters are ignored.
-    pub(super) fn of_query(
+    /// The parameters of a query or a form that `is_wanted` accepts. As in grpc-gateway, a name that
+    /// resembles no field is ignored: it can be a timestamp that keeps a browser from caching.
+    pub(super) fn of_pairs(
         message: &MessageDescriptor,
-        query: &str,
-        is_wanted: impl Fn(&Self) -> bool,
+        pairs: Vec<(String, String)>,
+        rules: &CallRules,
+        is_wanted: impl Fn(&Self) -> Result<bool>,
     ) -> Result<Vec<Self>> {
-        let pairs = parse_pairs(query)?.into_iter();
-        let found = pairs.filter_map(|(name, text)| Self::new(message, name, text));
+        let mut found = Vec::new();
+        for (name, text) in pairs {
+            let is_empty = text.is_empty();
+            match Self::new(message, &name, text, rules.follows_gin) {
+                // A form sends its empty fields too.
+                Ok(parameter) if is_empty && !parameter.can_be_empty(rules) => {}
+                Ok(parameter) if is_wanted(&parameter)? => found.push(parameter),
+                Err(Miss::Misspelt(field)) if rules.refuses_unknown_fields || rules.follows_gin => {
+                    let field = field.name();
+                    return Err(refusal(
+                        &name,
+                        &format!("是未知字段，是否应为{field}"),
+                        &format!("is not a known field: did you mean {field}?"),
+                    ));
+                }
+                Err(Miss::Unreachable) if !is_empty => {
+                    return Err(refusal(
+                        &name,
+                        "没有指明一个可由参数设置的字段",
+                        "does not name one field that a parameter can set",
+                    ));
+                }
+                Ok(_) | Err(_) => {}
+            }
+        }
+        found.sort_by_key(|parameter| parameter.target.index);
+
         let mut parameters = Vec::<Self>::new();
         let mut indexes = BTreeMap::new();
-        for parameter in found.filter(is_wanted) {
+        for parameter in found {
             let numbers: Vec<_> = parameter.path().map(FieldDescriptor::number).collect();
             let index = *indexes
-                .entry((numbers, parameter.key.clone()))
+                .entry((numbers, parameter.target.key.clone()))
                 .or_insert(parameters.len());
             match parameters.get_mut(index) {
+                // Gin takes the first of several values.
+                Some(_) if rules.follows_gin && !parameter.target.field.is_list() => {}
                 Some(earlier) => earlier.texts.extend(parameter.texts),
                 None => parameters.push(parameter),
             }
@@ -77,9 +93,62 @@ impl Parameter {
         Ok(parameters)
     }
 
+    /// Whether an empty text is a value of the field. Gin reads it as 0 or `false`.
+    fn can_be_empty(&self, rules: &CallRules) -> bool {
+        match self.kind() {
+            Kind::String | Kind::Bytes => true,
+            Kind::Message(message) => matches!(
+                message.full_name().strip_prefix("google.protobuf."),
+                Some("StringValue" | "BytesValue" | "FieldMask" | "Value")
+            ),
+            _ => rules.follows_gin,
+        }
+    }
+
+    /// The type of each value.
+    fn kind(&self) -> Kind {
+        match self.target.field.kind() {
+            Kind::Message(entry) if self.target.key.is_some() => {
+                entry.map_entry_value_field().kind()
+            }
+            kind => kind,
+        }
+    }
+
+    /// The error for a parameter whose field comes from the body.
+    pub(super) fn belongs_in_body(&self) -> Error {
+        refusal(&self.name, "应放在请求体中", "belongs in the body")
+    }
+
+    /// Adds the field, as Gin reads it, to the JSON of the whole message, unless that has the field.
+    pub(super) fn add_to(&self, mut json: &mut Json) {
+        let kind = self.kind();
+        let mut values = self.texts.iter().map(|text| gin::form_value(&kind, text));
+        let value = if self.target.field.is_list() {
+            Json::Array(values.collect())
+        } else {
+            values.next().unwrap_or(Json::Null)
+        };
+
+        for name in self
+            .path()
+            .map(FieldDescriptor::name)
+            .chain(self.target.key.as_deref())
+        {
+            if *json == Json::Null {
+                *json = Json::Object(BTreeMap::new());
+            }
+            let Json::Object(fields) = json else { return };
+            json = fields.entry(name.to_owned()).or_insert(Json::Null);
+        }
+        if *json == Json::Null {
+            *json = value;
+        }
+    }
+
     /// In a path, the values of a list are separated by commas.
     pub(super) fn split_list(&mut self) {
-        if self.field.is_list() {
+        if self.target.field.is_list() {
             let texts = self.texts.iter().flat_map(|text| text.split(','));
             self.texts = texts.map(str::to_owned).collect();
         }
@@ -87,7 +156,7 @@ impl Parameter {
 
     /// The fields from the message of the request to this field.
     pub(super) fn path(&self) -> impl Iterator<Item = &FieldDescriptor> {
-        self.parents.iter().chain([&self.field])
+        self.target.fields()
     }
 
     /// Whether this is the field at a path, or a part of it.
@@ -106,7 +175,7 @@ impl Parameter {
     /// Removes the field from the JSON of the whole message. Otherwise, lists and timestamps would
     /// be merged with the parameter.
     pub(super) fn remove_from(&self, mut json: &mut Json) {
-        for parent in &self.parents {
+        for parent in &self.target.parents {
             let Json::Object(values) = json else { return };
             let has_json_name = values.contains_key(parent.json_name());
             match values.get_mut(if has_json_name {
@@ -119,31 +188,33 @@ impl Parameter {
             }
         }
 
-        if let (Json::Object(values), None) = (json, &self.key) {
-            values.remove(self.field.json_name());
-            values.remove(self.field.name());
+        if let (Json::Object(values), None) = (json, &self.target.key) {
+            values.remove(self.target.field.json_name());
+            values.remove(self.target.field.name());
         }
     }
 
     pub(super) fn encode(&self, encoder: &mut Encoder<'_, '_>) {
         let json = self.json();
         // The encoder appends the key to the name of a map.
-        let name = match (&self.key, &json, self.name.split_once('[')) {
+        let name = match (&self.target.key, &json, self.name.split_once('[')) {
             (Some(_), Some(_), Some((map, _))) => map,
             _ => &self.name,
         };
-        encoder.parameter(&self.parents, &self.field, name, json.as_ref());
+        encoder.parameter(
+            &self.target.parents,
+            &self.target.field,
+            name,
+            json.as_ref(),
+        );
     }
 
     /// `None` if there are several values for a key of a map, or for a field that is not repeated.
     fn json(&self) -> Option<Json> {
-        let kind = self.field.kind();
-        Some(match (&self.key, &self.texts[..]) {
-            (Some(key), [text]) => {
-                let kind = kind.as_message()?.map_entry_value_field().kind();
-                Json::Object([(key.clone(), text_to_json(&kind, text))].into())
-            }
-            (None, texts) if self.field.is_list() => {
+        let kind = self.kind();
+        Some(match (&self.target.key, &self.texts[..]) {
+            (Some(key), [text]) => Json::Object([(key.clone(), text_to_json(&kind, text))].into()),
+            (None, texts) if self.target.field.is_list() => {
                 Json::Array(texts.iter().map(|text| text_to_json(&kind, text)).collect())
             }
             (None, [text]) => text_to_json(&kind, text),
@@ -153,6 +224,12 @@ impl Parameter {
             _ => return None,
         })
     }
+}
+
+/// The texts follow the name of the parameter.
+pub(super) fn refusal(name: &str, zh: &str, en: &str) -> Error {
+    let message = Language::current().pick(format!("{name}{zh}"), format!("{name} {en}"));
+    Error::invalid(vec![Violation::new(name, "unknown", message)])
 }
 
 /// Fails if parameters set different fields of a oneof, because only one would arrive.

@@ -5,12 +5,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use catena_middleware::{
     error::{Error, Result},
-    extract::json::{self, Value as Json},
+    extract::{
+        json::{self, Value as Json},
+        parse_pairs,
+    },
 };
 use http::{Method, header, request::Parts};
 use prost_reflect::FieldDescriptor;
 
-use super::{encoder::Encoder, field_mask, named_user::NamedUser, parameter::Parameter};
+use super::{encoder::Encoder, field_mask, gin, named_user::NamedUser, parameter::Parameter};
 use crate::{
     CallRules,
     binding::{Binding, BodyTarget, HttpBody},
@@ -24,7 +27,10 @@ pub(crate) struct RequestFields {
     binding: Arc<Binding>,
     /// Those of the query, then those of the path.
     parameters: Vec<Parameter>,
+    /// With Gin's conventions, these take the place of the query's. The body takes precedence over them.
+    form: Vec<Parameter>,
     claimed: Vec<Parameter>,
+    follows_gin: bool,
     refuses_unknown_fields: bool,
     user: Option<NamedUser>,
     /// Whether the update mask is created from the body.
@@ -40,28 +46,33 @@ impl RequestFields {
         request: &Parts,
         path: &[(String, String)],
     ) -> Result<Self> {
-        let in_path = path_parameters(&binding, path)?;
-        let has_whole_body = matches!(binding.body, BodyTarget::Message)
-            && (binding.follows_annotation || binding.takes_http_body);
-        let is_free = |parameter: &Parameter| {
-            !matches!(&binding.body, BodyTarget::Field(field) if parameter.is_within([field]))
-                && !in_path
-                    .iter()
-                    .any(|bound| parameter.is_within(bound.path()))
-        };
-        let mut parameters = match request.uri.query() {
-            Some(query) if !has_whole_body => Parameter::of_query(&binding.input, query, is_free)?,
-            Some(_) | None => Vec::new(),
-        };
-        parameters.extend(in_path);
+        Self::with_form(binding, request, path, Vec::new())
+    }
 
+    /// `form` has the fields of a body that is a form.
+    pub(crate) fn with_form(
+        binding: Arc<Binding>,
+        request: &Parts,
+        path: &[(String, String)],
+        form: Vec<(String, String)>,
+    ) -> Result<Self> {
         let rules = CallRules::of(&request.extensions);
+        let query = request.uri.query().unwrap_or_default();
+        let mut parameters = path_parameters(&binding, path, rules)?;
         let claimed = claimed_parameters(&binding, rules.claimed_fields(&request.extensions)?)?;
+
+        let mut form = free_parameters(&binding, rules, form, query, &parameters)?;
+        if !rules.follows_gin {
+            parameters.splice(..0, form.drain(..));
+        }
         parameters.retain(|given| !claimed.iter().any(|field| given.is_within(field.path())));
 
         let fills_mask = request.method == Method::PATCH
             && binding.update_mask.as_ref().is_some_and(|mask| {
-                let mut given = parameters.iter().filter(|given| given.is_within([mask]));
+                let mut given = parameters
+                    .iter()
+                    .chain(&form)
+                    .filter(|given| given.is_within([mask]));
                 given.all(Parameter::is_empty)
             });
 
@@ -71,13 +82,14 @@ impl RequestFields {
         };
         let content_type = content_type.map(|kind| String::from_utf8_lossy(kind.as_bytes()));
 
-        let query = request.uri.query().unwrap_or_default();
         let user = binding.user.clone();
         let user = user.map(|field| NamedUser::new(field, path, query));
         Ok(Self {
             binding,
             parameters,
+            form,
             claimed,
+            follows_gin: rules.follows_gin,
             refuses_unknown_fields: rules.refuses_unknown_fields,
             user: user.transpose()?,
             fills_mask,
@@ -93,11 +105,30 @@ impl RequestFields {
     pub(crate) fn message(&self, body: &Bytes, types: &mut TypeResolver<'_>) -> Result<Vec<u8>> {
         let mut encoder = Encoder::new(types, &self.binding.mask_roots);
         encoder.refuses_unknown_fields = self.refuses_unknown_fields;
-        match &self.binding.body {
-            BodyTarget::Nothing if self.refuses_unknown_fields => encoder.refuse_body(body),
-            BodyTarget::Nothing => {}
-            BodyTarget::Message => self.encode_body(None, body, &mut encoder)?,
-            BodyTarget::Field(field) => self.encode_body(Some(field), body, &mut encoder)?,
+        encoder.reads_go_structs = self.follows_gin;
+
+        let mut json = match &self.binding.body {
+            BodyTarget::Nothing if self.refuses_unknown_fields => {
+                encoder.refuse_body(body);
+                None
+            }
+            BodyTarget::Nothing => None,
+            BodyTarget::Message => self.read_body(None, body, &mut encoder)?,
+            BodyTarget::Field(field) => self.read_body(Some(field), body, &mut encoder)?,
+        };
+        if !self.form.is_empty() {
+            let json = json.get_or_insert(Json::Null);
+            for parameter in &self.form {
+                parameter.add_to(json);
+            }
+            gin::rename_fields(&self.binding.input, json)?;
+        }
+
+        if let Some(json) = &mut json {
+            for parameter in self.parameters.iter().chain(&self.claimed) {
+                parameter.remove_from(json);
+            }
+            encoder.message(&self.binding.input, json);
         }
         for parameter in &self.parameters {
             parameter.encode(&mut encoder);
@@ -113,23 +144,35 @@ impl RequestFields {
         encoder.finish()
     }
 
+    /// The JSON of the whole message, if the body has any. A file and a filled mask go to `encoder`.
     /// `field` is `None` if the body is the whole message.
-    fn encode_body(
+    fn read_body(
         &self,
         field: Option<&FieldDescriptor>,
         body: &Bytes,
         encoder: &mut Encoder<'_, '_>,
-    ) -> Result<()> {
+    ) -> Result<Option<Json>> {
         if self.binding.takes_http_body {
-            let (content_type, data) = (self.content_type.clone(), body.clone());
-            encoder.encoded(field, &HttpBody { content_type, data });
-            return Ok(());
+            let file = HttpBody {
+                content_type: self.content_type.clone(),
+                data: body.clone(),
+            };
+            encoder.encoded(field, &file);
+            return Ok(None);
         }
         if body.iter().all(u8::is_ascii_whitespace) {
-            return Ok(());
+            return Ok(None);
         }
 
         let mut json = json::parse(body)?;
+        match field {
+            // `JSON.stringify(null)`, which Go reads as an empty struct.
+            _ if self.follows_gin && matches!(json, Json::Null) => return Ok(None),
+            Some(field) if self.follows_gin => gin::rename_within(field, &mut json)?,
+            None if self.follows_gin => gin::rename_fields(&self.binding.input, &mut json)?,
+            Some(_) | None => {}
+        }
+
         if let Some(field) = field {
             if self.fills_mask {
                 let mask = field_mask::of_body(field, &json)?;
@@ -137,19 +180,47 @@ impl RequestFields {
             }
             json = Json::Object([(field.name().to_owned(), json)].into());
         }
-
-        for parameter in self.parameters.iter().chain(&self.claimed) {
-            parameter.remove_from(&mut json);
-        }
-        encoder.message(&self.binding.input, &json);
-        Ok(())
+        Ok(Some(json))
     }
+}
+
+/// The parameters of a form and of the query, for the fields that neither the path nor the body has.
+fn free_parameters(
+    binding: &Binding,
+    rules: &CallRules,
+    mut pairs: Vec<(String, String)>,
+    query: &str,
+    in_path: &[Parameter],
+) -> Result<Vec<Parameter>> {
+    let shares_body = rules.follows_gin && !binding.takes_http_body;
+    let has_whole_body = matches!(binding.body, BodyTarget::Message)
+        && (binding.follows_annotation || binding.takes_http_body);
+    if has_whole_body && !shares_body && !rules.refuses_unknown_fields {
+        return Ok(Vec::new());
+    }
+
+    pairs.extend(parse_pairs(query)?);
+    Parameter::of_pairs(&binding.input, pairs, rules, |parameter| {
+        if in_path
+            .iter()
+            .any(|bound| parameter.is_within(bound.path()))
+        {
+            return Ok(false);
+        }
+        let is_in_body = has_whole_body
+            || matches!(&binding.body, BodyTarget::Field(field) if parameter.is_within([field]));
+        let is_free = shares_body || !is_in_body;
+        if !is_free && rules.refuses_unknown_fields {
+            return Err(parameter.belongs_in_body());
+        }
+        Ok(is_free)
+    })
 }
 
 /// Fails if a field does not exist, because the client could then set the field that was meant.
 fn claimed_parameters(binding: &Binding, fields: Vec<(String, String)>) -> Result<Vec<Parameter>> {
     let parameters = fields.into_iter().map(|(name, text)| {
-        Parameter::new(&binding.input, name.clone(), text).ok_or_else(|| {
+        Parameter::new(&binding.input, &name, text, false).map_err(|_miss| {
             let message = binding.input.full_name();
             Error::internal(format!(
                 "{message} has no field {name:?}, which `from-token` of the route names"
@@ -159,12 +230,16 @@ fn claimed_parameters(binding: &Binding, fields: Vec<(String, String)>) -> Resul
     parameters.collect()
 }
 
-fn path_parameters(binding: &Binding, path: &[(String, String)]) -> Result<Vec<Parameter>> {
+fn path_parameters(
+    binding: &Binding,
+    path: &[(String, String)],
+    rules: &CallRules,
+) -> Result<Vec<Parameter>> {
     let parameters = path.iter().map(|(name, text)| {
         // The route names a field that the message does not have. A call without the parameter
         // could affect other resources, so it is refused.
-        let parameter = Parameter::new(&binding.input, name.clone(), text.clone());
-        let mut parameter = parameter.ok_or_else(|| {
+        let parameter = Parameter::new(&binding.input, name, text.clone(), rules.follows_gin);
+        let mut parameter = parameter.map_err(|_miss| {
             let message = binding.input.full_name();
             Error::internal(format!(
                 "{message} has no field for the path parameter {name:?}"

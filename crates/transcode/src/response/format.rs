@@ -8,13 +8,14 @@ use catena_middleware::{
     Transport,
     error::{Error, Result, reasons},
 };
-use http::{HeaderMap, HeaderName, HeaderValue, header};
+use http::{HeaderName, HeaderValue, header, request::Parts};
 use prost::Message;
 use prost_reflect::DynamicMessage;
 use tonic::Status;
 
-use super::{error_details, json_writer::JsonWriter};
+use super::{application_error, error_details, json_writer::JsonWriter};
 use crate::{
+    CallRules,
     binding::{Binding, HttpBody},
     client::Call,
     metadata,
@@ -37,20 +38,22 @@ pub(crate) struct ResponseFormat {
     /// For requesting the types in `Any` values.
     transport: Arc<Transport>,
     has_envelope: bool,
+    follows_gin: bool,
 }
 
 impl ResponseFormat {
-    /// `headers` are those of the request.
-    pub(crate) fn new(
-        binding: Arc<Binding>,
-        transport: Arc<Transport>,
-        headers: &HeaderMap,
-    ) -> Self {
+    pub(crate) fn new(binding: Arc<Binding>, transport: Arc<Transport>, request: &Parts) -> Self {
+        let rules = CallRules::of(&request.extensions);
+        let is_declined = request
+            .headers
+            .get(ENVELOPE)
+            .is_some_and(|value| value == "off");
         let is_websocket = binding.method.is_client_streaming();
         Self {
             binding,
             transport,
-            has_envelope: !is_websocket && headers.get(ENVELOPE).is_none_or(|value| value != "off"),
+            has_envelope: !is_websocket && !rules.omits_envelope && !is_declined,
+            follows_gin: rules.follows_gin,
         }
     }
 
@@ -91,6 +94,7 @@ impl ResponseFormat {
                 json.extend_from_slice(part.as_bytes());
             }
             let mut writer = JsonWriter::new(&mut json, types);
+            writer.writes_go_structs = self.follows_gin;
             let written = match &self.binding.response_field {
                 Some(field) => writer.field(&message, field),
                 None => writer.message(&message),
@@ -135,7 +139,7 @@ impl ResponseFormat {
             None => error_details::remaining(&status),
         };
         if details.is_empty() {
-            return status.into();
+            return self.plain_error(status);
         }
 
         let types = &self.binding.types;
@@ -144,7 +148,15 @@ impl ResponseFormat {
         let json = types.convert(&self.transport, write).await;
         let json =
             json.unwrap_or_else(|_error| error_details::to_json(&details, &mut types.resolver()));
-        Error::from(status).with_grpc_details(json)
+        self.plain_error(status).with_grpc_details(json)
+    }
+
+    /// The error for a status, without the details that need reflection.
+    pub(crate) fn plain_error(&self, status: Status) -> Error {
+        match application_error::code(&status) {
+            Some(code) if self.follows_gin => application_error::new(code, status),
+            Some(_) | None => status.into(),
+        }
     }
 
     /// The id of the server-sent event for an encoded message, if its method has ids.

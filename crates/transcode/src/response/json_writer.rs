@@ -25,12 +25,14 @@ const DEPTH_MAX: usize = 100;
 const EXACT_INTEGER_MAX: f64 = (1_u64 << 53) as f64;
 
 /// The error says what is wrong with the message of the service.
-type Result<T = ()> = std::result::Result<T, String>;
+pub(super) type Result<T = ()> = std::result::Result<T, String>;
 
 /// Appends JSON to a buffer. As in grpc-gateway and kratos, fields with their default value are
 /// present.
 pub(super) struct JsonWriter<'a, 'b> {
-    out: &'a mut Vec<u8>,
+    /// Whether to write what Go's `encoding/json` gives the generated structs; see `go_struct.rs`.
+    pub(super) writes_go_structs: bool,
+    pub(super) out: &'a mut Vec<u8>,
     types: &'a mut TypeResolver<'b>,
     depth: usize,
 }
@@ -41,6 +43,7 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
             out,
             types,
             depth: 0,
+            writes_go_structs: false,
         }
     }
 
@@ -53,6 +56,9 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
 
         self.depth += 1;
         match WellKnown::of(&message.descriptor()) {
+            kind if self.writes_go_structs && !kind.is_some_and(WellKnown::has_go_methods) => {
+                self.go_struct(message)?
+            }
             Some(kind) => self.well_known(kind, message)?,
             None => {
                 self.out.push(b'{');
@@ -145,6 +151,10 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
             Value::Bool(value) => self.json(value),
             Value::I32(value) => self.json(value),
             Value::U32(value) => self.json(value),
+            Value::I64(value) if self.writes_go_structs => self.json(value),
+            Value::U64(value) if self.writes_go_structs => self.json(value),
+            Value::F32(value) if self.writes_go_structs => self.go_float(*value),
+            Value::F64(value) if self.writes_go_structs => self.go_float(*value),
             Value::I64(value) => self.quoted(value),
             Value::U64(value) => self.quoted(value),
             Value::F32(value) if value.is_finite() => self.json(value),
@@ -154,6 +164,7 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
             Value::String(value) => self.json(value.as_str()),
             Value::Bytes(value) => self.json(BASE64_STANDARD.encode(value).as_str()),
             Value::EnumNumber(_) if is_null_value(kind) => self.json(&()),
+            Value::EnumNumber(number) if self.writes_go_structs => self.json(number),
             Value::EnumNumber(number) => {
                 match kind.as_enum().and_then(|all| all.get_value(*number)) {
                     Some(known) => self.json(known.name()),
@@ -198,21 +209,21 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
         Ok(())
     }
 
-    fn entry(&mut self, key: &str, value: &Value, kind: &Kind) -> Result {
+    pub(super) fn entry(&mut self, key: &str, value: &Value, kind: &Kind) -> Result {
         self.key(key)?;
         self.value(value, kind)?;
         self.out.push(b',');
         Ok(())
     }
 
-    fn key(&mut self, key: &str) -> Result {
+    pub(super) fn key(&mut self, key: &str) -> Result {
         self.json(key)?;
         self.out.push(b':');
         Ok(())
     }
 
     /// Writes a bracket in place of the comma after the last item.
-    fn close(&mut self, bracket: u8) {
+    pub(super) fn close(&mut self, bracket: u8) {
         self.out.pop_if(|last| *last == b',');
         self.out.push(bracket);
     }
@@ -225,7 +236,7 @@ impl<'a, 'b> JsonWriter<'a, 'b> {
         Ok(())
     }
 
-    fn json(&mut self, value: &(impl Serialize + ?Sized)) -> Result {
+    pub(super) fn json(&mut self, value: &(impl Serialize + ?Sized)) -> Result {
         serde_json::to_writer(&mut *self.out, value).map_err(|error| error.to_string())
     }
 }

@@ -9,6 +9,36 @@ pub fn find(descriptor: &MessageDescriptor, name: &str) -> Option<FieldDescripto
     field.or_else(|| descriptor.get_field_by_name(name))
 }
 
+/// Like [`find`], but also in another letter case or with other underscores, if only one field fits.
+pub(crate) fn find_loosely(descriptor: &MessageDescriptor, name: &str) -> Option<FieldDescriptor> {
+    find(descriptor, name).or_else(|| only(similar(descriptor, name)))
+}
+
+/// The fields of which `name` is a spelling.
+pub(crate) fn similar(
+    descriptor: &MessageDescriptor,
+    name: &str,
+) -> impl Iterator<Item = FieldDescriptor> {
+    descriptor.fields().filter(move |field| {
+        is_same_name(field.name(), name) || is_same_name(field.json_name(), name)
+    })
+}
+
+/// Whether two names differ at most in letter case and separators.
+pub(crate) fn is_same_name(first: &str, second: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = u8> {
+        name.bytes()
+            .filter(|byte| !b"_-".contains(byte))
+            .map(|byte| byte.to_ascii_lowercase())
+    }
+    letters(first).eq(letters(second))
+}
+
+/// The item, if there is exactly one.
+pub(crate) fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
+    items.next().filter(|_| items.next().is_none())
+}
+
 /// Finds the field at a path such as `filter.name`. Returns it and the messages that contain it.
 pub fn resolve(
     descriptor: &MessageDescriptor,
@@ -75,6 +105,11 @@ impl WellKnown {
                 _ => return None,
             },
         )
+    }
+
+    /// Whether its Go struct has methods for JSON. `encoding/json` treats the others like any struct.
+    pub(crate) fn has_go_methods(self) -> bool {
+        matches!(self, Self::ListValue | Self::Struct | Self::Value)
     }
 
     pub(crate) fn of_kind(kind: &Kind) -> Option<Self> {

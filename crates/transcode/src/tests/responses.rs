@@ -108,7 +108,11 @@ async fn any_that_cannot_be_converted_is_an_error_of_the_service() {
     let binding = Arc::new(Binding::new(method, None, Arc::new(AnyTypes::new(pool))).unwrap());
 
     let without_reflection = Arc::new(service(b"", &[("grpc-status", "12")]));
-    let format = ResponseFormat::new(binding, without_reflection, &HeaderMap::new());
+    let format = ResponseFormat::new(
+        binding,
+        without_reflection,
+        &http::Request::new(()).into_parts().0,
+    );
     for (message, cause) in [
         (nested, "nested"),
         (pack("shop.Unknown", Vec::new()), "shop.Unknown"),

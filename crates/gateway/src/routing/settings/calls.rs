@@ -1,4 +1,4 @@
-//! The options of a route for its calls: `protocol`, `from-token` and `unknown-fields`.
+//! The options of a route for its calls: `protocol`, `from-token`, `unknown-fields` and `conventions`.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +22,25 @@ impl FromText for UnknownFields {
         match text.to_ascii_lowercase().as_str() {
             "ignore" => Some(Self::Ignore),
             "refuse" => Some(Self::Refuse),
+            _ => None,
+        }
+    }
+}
+
+/// The value of `conventions`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Conventions {
+    Protobuf,
+    Gin,
+}
+
+impl FromText for Conventions {
+    const EXPECTED: &'static str = "`gin` or `protobuf`";
+
+    fn from_text(text: &str) -> Option<Self> {
+        match text.to_ascii_lowercase().as_str() {
+            "protobuf" => Some(Self::Protobuf),
+            "gin" => Some(Self::Gin),
             _ => None,
         }
     }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Deserializer, de::Error};
 use super::{
     Forwarding, RouteSettings, Template,
     auth_request::AuthRequestSetting,
-    calls::{UnknownFields, claimed_fields},
+    calls::{Conventions, UnknownFields, claimed_fields},
     conditions::{Conditions, Host},
     header_changes::{HeaderFields, is_unlikely_condition},
     networks::Networks,
@@ -60,6 +60,8 @@ struct Fields {
     #[serde(default, deserialize_with = "claimed_fields")]
     from_token: Option<BTreeMap<String, String>>,
     unknown_fields: Option<Parsed<UnknownFields>>,
+    conventions: Option<Parsed<Conventions>>,
+    envelope: Option<bool>,
     mirror: Option<Parsed<ServiceName>>,
     rewrite: Option<Parsed<Rewrite>>,
     timeout: Option<Parsed<Duration>>,
@@ -152,6 +154,9 @@ impl Fields {
                 "`from-token` and `unknown-fields` only with `grpc`",
             ));
         }
+        if self.grpc.is_none() && (self.conventions.is_some() || self.envelope.is_some()) {
+            return Err(invalid("`conventions` and `envelope` only with `grpc`"));
+        }
         if self.grpc.is_some() && self.protocol() == Some(Scheme::Http) {
             return Err(invalid("no `protocol: http` together with `grpc`"));
         }
@@ -240,6 +245,8 @@ impl Fields {
             protocol,
             from_token,
             unknown_fields,
+            conventions,
+            envelope,
             preserve_host,
             decompress_requests,
             compress_responses,
@@ -261,6 +268,8 @@ impl Fields {
             RouteOption::new("protocol", protocol, &[Service, Grpc]),
             RouteOption::new("from-token", from_token, &[Grpc]),
             RouteOption::new("unknown-fields", unknown_fields, &[Grpc]),
+            RouteOption::new("conventions", conventions, &[Grpc]),
+            RouteOption::new("envelope", envelope, &[Grpc]),
             RouteOption::new("preserve-host", preserve_host, &[Service, Url]),
             RouteOption::new("decompress-requests", decompress_requests, &[Service, Url]),
             RouteOption::new(
@@ -427,7 +436,10 @@ impl Fields {
     }
 
     fn call_rules(&self) -> Option<Arc<CallRules>> {
+        let follows_gin = matches!(self.conventions, Some(Parsed(Conventions::Gin)));
         let rules = CallRules {
+            follows_gin,
+            omits_envelope: !self.envelope.unwrap_or(!follows_gin),
             claims: self.from_token.clone().unwrap_or_default(),
             refuses_unknown_fields: matches!(
                 self.unknown_fields,
