@@ -48,6 +48,7 @@ mod files;
 mod forward;
 mod options;
 mod own_endpoints;
+mod preflight;
 mod region_check;
 mod reply;
 mod restrictions;

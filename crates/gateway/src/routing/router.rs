@@ -37,6 +37,7 @@ use super::{
     forward::{Route, UpstreamClient},
     options::Shared,
     own_endpoints::is_own_path,
+    preflight,
     region_check::RegionCheck,
     reply,
     restrictions::Restrictions,
@@ -264,6 +265,17 @@ impl Routing {
             };
         };
 
+        if let Some(method) = preflight::announced_method(request)
+            && let Some(index) = routes.table.find_as(&method, request)
+            && !preflight::may_answer(&route.settings, &routes.routes[index].settings)
+        {
+            return Ok(Some(answer_with_methods(
+                request,
+                &routes.routes[index].settings,
+                vec![method],
+            )));
+        }
+
         if let Some(folder) = route.settings.folder()
             && (self.authenticator.is_some() || !routes.restrictions.is_empty())
             && let Some(file) = folder.locate(&route.settings, &routes.allowed_folders, request)
@@ -342,25 +354,23 @@ impl Routing {
         request: &mut Request<Body>,
     ) -> Option<RouteRules> {
         let routes = table.other_methods(request);
-        let first = *routes.first()?;
+        let announced = preflight::announced_method(request).and_then(|method| {
+            routes
+                .iter()
+                .find(|route| route.conditions.methods.contains(&method))
+        });
+        let deciding = *announced.or(routes.first())?;
         if is_own_path(
             request.uri().path(),
             self.served.get().map_or(&[], Vec::as_slice),
         ) {
             return None;
         }
-        RequestContext::at_gateway(|request| request.set_route(first.clone()));
 
         let methods = routes
             .iter()
             .flat_map(|route| route.conditions.methods.clone());
-        request
-            .extensions_mut()
-            .insert(FoundRoute::OtherMethods(methods.collect()));
-        Some(RouteRules {
-            is_forwarded: true,
-            ..first.rules()
-        })
+        Some(answer_with_methods(request, deciding, methods.collect()))
     }
 
     fn find_annotated(
@@ -386,6 +396,22 @@ impl Routing {
             is_for_host: false,
             is_forwarded: false,
         })
+    }
+}
+
+/// Lets the gateway answer with the allowed methods, and with the `response-headers` of a route.
+fn answer_with_methods(
+    request: &mut Request<Body>,
+    route: &Arc<RouteSettings>,
+    methods: Vec<Method>,
+) -> RouteRules {
+    RequestContext::at_gateway(|request| request.set_route(route.clone()));
+    request
+        .extensions_mut()
+        .insert(FoundRoute::OtherMethods(methods));
+    RouteRules {
+        is_forwarded: true,
+        ..route.rules()
     }
 }
 

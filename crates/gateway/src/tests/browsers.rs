@@ -100,3 +100,41 @@ async fn pages_of_listed_origins_may_open_websockets() {
         assert_eq!(response.status, status, "{response:?}");
     }
 }
+
+#[tokio::test]
+async fn route_of_the_announced_method_decides_a_preflight() {
+    let gateway = TestGateway::start().await;
+    let allow_all = async || [("access-control-allow-origin", "*")];
+    let _web = gateway
+        .service(("web", ""), axum::Router::new().fallback(allow_all))
+        .await;
+    let _other = gateway
+        .service(("other", ""), axum::Router::new().fallback(allow_all))
+        .await;
+
+    for (mut route, origin) in [
+        (
+            json!({"methods": ["PUT"], "service": "task", "grpc": "t.S/Do"}),
+            None,
+        ),
+        (json!({"service": "task", "grpc": "t.S/Do"}), None),
+        (json!({"methods": ["PUT"], "service": "other"}), None),
+        (
+            json!({"methods": ["PUT", "OPTIONS"], "service": "other"}),
+            Some("*"),
+        ),
+        (json!({"methods": ["PUT"], "service": "web"}), Some("*")),
+        (
+            json!({"methods": ["POST"], "service": "task", "grpc": "t.S/Do"}),
+            Some("*"),
+        ),
+    ] {
+        route["path"] = json!("/users/1");
+        gateway.set_routes(json!([route, {"path": "/users/{*rest}", "service": "web"}]));
+        gateway.wait_for("/users/2").await;
+
+        let response = preflight(&mut gateway.client().await, LISTED).await;
+        assert!(response.status < 300, "{route}: {response:?}");
+        assert_eq!(allowed_origin(&response), origin, "{route}");
+    }
+}

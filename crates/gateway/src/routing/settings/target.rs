@@ -37,7 +37,7 @@ pub(in crate::routing) enum Target {
 
 impl Target {
     /// Whether both have a service or a server in common.
-    pub(super) fn overlaps(&self, other: &Self) -> bool {
+    pub(in crate::routing) fn overlaps(&self, other: &Self) -> bool {
         if let (Self::Url(own), Self::Url(other)) = (self, other) {
             return own.urls.iter().any(|url| other.urls.contains(url));
         }

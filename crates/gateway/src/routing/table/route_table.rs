@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use catena_middleware::path::{PathTree, host};
-use http::Request;
+use http::{Method, Request};
 
 use crate::routing::settings::RouteSettings;
 
@@ -60,9 +60,18 @@ impl RouteTable {
 
     /// The position of the route that applies to a request.
     pub(in crate::routing) fn find<B>(&self, request: &Request<B>) -> Option<usize> {
+        self.find_as(request.method(), request)
+    }
+
+    /// Like [`find`](Self::find), if the request had this method.
+    pub(in crate::routing) fn find_as<B>(
+        &self,
+        method: &Method,
+        request: &Request<B>,
+    ) -> Option<usize> {
         let host = self.has_hosts.then(|| host(request)).flatten();
         let host = host.unwrap_or_default();
-        let (method, headers) = (request.method(), request.headers());
+        let headers = request.headers();
         self.paths.find(request.uri().path(), |hosts| {
             let mut candidates = hosts.for_host(&host);
             let found = candidates.find(|found| found.route.conditions.are_met(method, headers))?;
