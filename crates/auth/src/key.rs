@@ -9,7 +9,8 @@ use serde::{Deserialize, Deserializer};
 
 use crate::signatures::parse_algorithm;
 
-/// The shortest secret for HS256, in bytes: the length of the hash, as RFC 7518 requires.
+/// The shortest secret, in bytes, as RFC 7518 requires for HS256. It is strong enough for HS384 and
+/// HS512 too, for which golang-jwt takes any length.
 const SECRET_BYTES_MIN: usize = 32;
 
 /// A key of an issuer.
@@ -53,11 +54,15 @@ impl<'de> Deserialize<'de> for Key {
             key,
             allow_short,
         } = Fields::deserialize(from)?;
-        if allow_short && parse_algorithm(&algorithm) != Some(Algorithm::HS256) {
-            return Err(invalid("`allow-short` only with the algorithm HS256"));
-        }
         if allow_short {
-            return Self::from_secret(id, catena_text::trim(&key).as_bytes(), true)
+            let Some(algorithm) =
+                parse_algorithm(&algorithm).filter(|algorithm| algorithm.is_hmac())
+            else {
+                return Err(invalid(
+                    "`allow-short` only with the algorithm HS256, HS384 or HS512",
+                ));
+            };
+            return Self::from_secret(id, algorithm, catena_text::trim(&key).as_bytes(), true)
                 .map_err(invalid);
         }
         Self::new(id, &algorithm, &key).map_err(invalid)
@@ -71,12 +76,12 @@ impl Key {
         let algorithm = parse_algorithm(algorithm).ok_or(match algorithm {
             "ES512" => "another algorithm, because ES512 (the curve P-521) is not supported",
             _ => {
-                "one of the algorithms HS256, RS256, RS384, RS512, PS256, PS384, PS512, ES256, \
-                 ES384 and EdDSA"
+                "one of the algorithms HS256, HS384, HS512, RS256, RS384, RS512, PS256, PS384, \
+                 PS512, ES256, ES384 and EdDSA"
             }
         })?;
-        if algorithm == Algorithm::HS256 {
-            return Self::from_secret(id, key, false);
+        if algorithm.is_hmac() {
+            return Self::from_secret(id, algorithm, key, false);
         }
         if contains(key, b"ENCRYPTED PRIVATE KEY-----") || contains(key, b"Proc-Type:") {
             return Err("a key that is not encrypted: remove the passphrase with `openssl pkey`");
@@ -115,14 +120,19 @@ impl Key {
         })
     }
 
-    fn from_secret(id: String, secret: &[u8], may_be_short: bool) -> Result<Self, &'static str> {
+    fn from_secret(
+        id: String,
+        algorithm: Algorithm,
+        secret: &[u8],
+        may_be_short: bool,
+    ) -> Result<Self, &'static str> {
         let expected = "a secret of at least 32 bytes, such as `openssl rand -base64 32` prints, \
             or `allow-short: true` for an application's secret";
         let bytes_min = if may_be_short { 1 } else { SECRET_BYTES_MIN };
         if secret.len() < bytes_min || secret.starts_with(b"-----BEGIN") {
             return Err(expected);
         }
-        let key = SigningKey::new(Algorithm::HS256, secret).ok_or(expected)?;
+        let key = SigningKey::new(algorithm, secret).ok_or(expected)?;
         Ok(Self {
             id,
             verifying: key.verifying_key(),

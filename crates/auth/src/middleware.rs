@@ -178,6 +178,8 @@ impl AuthMiddleware {
             context.set_authorization(value);
         }
         if token.header.is_none() {
+            // Services get the verified token in this header, and must not read another one there.
+            request.headers_mut().remove(header::AUTHORIZATION);
             remove_token_from_query(request);
         }
         Ok(Some(identity))
@@ -204,12 +206,18 @@ fn is_forwarded_preflight(request: &Request<Body>) -> bool {
 /// The token of a request.
 struct SentToken<'a> {
     text: &'a str,
-    /// The `Authorization` header. `None` if the token is in the query.
+    /// The `Authorization` header. `None` if the token is in another header, or in the query.
     header: Option<&'a HeaderValue>,
 }
 
 impl<'a> SentToken<'a> {
     fn of(request: &'a Request<Body>, authenticator: &Authenticator) -> Result<Self> {
+        if let Some(token) =
+            authenticator.with_settings(|settings| Self::in_own_header(request, settings?))
+        {
+            return token;
+        }
+
         let mut values = request.headers().get_all(header::AUTHORIZATION).iter();
         let missing = || Error::of(&TOKEN_MISSING);
         let Some(header) = values.next() else {
@@ -239,6 +247,31 @@ impl<'a> SentToken<'a> {
         Ok(Self {
             text: text.trim_ascii(),
             header: Some(header),
+        })
+    }
+
+    /// The token in the `token-header` of an issuer. It takes precedence, because it is the one that the
+    /// application reads. Before a login, many pages send that header with `null` or nothing in it.
+    fn in_own_header(request: &'a Request<Body>, settings: &AuthSettings) -> Option<Result<Self>> {
+        let mut names = settings
+            .issuers
+            .iter()
+            .filter_map(|issuer| issuer.token_header.as_ref());
+        names.find_map(|name| {
+            let mut values = request.headers().get_all(name).iter();
+            let value = values.next()?;
+            if values.next().is_some() {
+                let cause = format!("there are two {name} headers");
+                return Some(Err(Error::of(&TOKEN_MISSING).with_source(cause)));
+            }
+
+            let value = value.to_str().ok()?.trim_ascii();
+            let text = match value.split_at_checked(SCHEME.len()) {
+                Some((scheme, token)) if scheme.eq_ignore_ascii_case(SCHEME) => token.trim_ascii(),
+                _ => value,
+            };
+            text.contains('.')
+                .then_some(Ok(Self { text, header: None }))
         })
     }
 

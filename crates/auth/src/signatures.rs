@@ -9,7 +9,6 @@ use ring::{
 /// The algorithm with this name, if it is supported. ES512 is not, because `ring` lacks its curve.
 pub(crate) fn parse_algorithm(name: &str) -> Option<Algorithm> {
     match name {
-        "HS384" | "HS512" => None,
         // The name of RFC 9864.
         "Ed25519" => Some(Algorithm::EdDSA),
         _ => Algorithm::parse(name),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use catena_util::de::{invalid, value};
+use http::{HeaderName, header};
 use serde::{Deserialize, Deserializer};
 
 use crate::{key::Key, remote_keys::KeySource};
@@ -18,6 +19,8 @@ pub(crate) struct Issuer {
     /// Where the issuer publishes its keys.
     pub(crate) key_source: Option<KeySource>,
     pub(crate) claim_names: ClaimNames,
+    /// A header in which clients can send a token, besides `Authorization`.
+    pub(crate) token_header: Option<HeaderName>,
     /// Whether Catena signs the tokens, so that their subjects are its accounts and programs.
     pub(crate) is_catena: bool,
     /// Whether a team's application signs the tokens for its own users. They need no `iss`, and grant
@@ -49,6 +52,8 @@ struct Fields {
     #[serde(default)]
     keys: Vec<Key>,
     jwks_url: Option<String>,
+    #[serde(default, deserialize_with = "token_header")]
+    token_header: Option<HeaderName>,
     #[serde(default, deserialize_with = "claim_name")]
     audience_claim: Option<String>,
     #[serde(default, deserialize_with = "claim_name")]
@@ -94,6 +99,16 @@ fn names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
         OneOrMany::Number(id) => vec![id.to_string()],
         OneOrMany::Many(names) => names,
     })
+}
+
+/// A browser adds cookies to the requests of any page, so they cannot carry a token safely.
+fn token_header<'de, D: Deserializer<'de>>(from: D) -> Result<Option<HeaderName>, D::Error> {
+    let expected = "the name of a header such as x-token, and not a cookie";
+    let name: String = value(from, expected)?;
+    match HeaderName::try_from(name) {
+        Ok(name) if name != header::COOKIE => Ok((name != header::AUTHORIZATION).then_some(name)),
+        Ok(_) | Err(_) => Err(invalid(expected)),
+    }
 }
 
 fn claim_name<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
@@ -152,6 +167,7 @@ impl<'de> Deserialize<'de> for Issuer {
             audience,
             keys: fields.keys,
             key_source,
+            token_header: fields.token_header,
             is_catena: false,
             is_application: fields.application,
             claim_names: ClaimNames {

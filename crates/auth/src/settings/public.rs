@@ -51,6 +51,10 @@ fn public_issuer(issuer: &Issuer, jwks_url: Option<&str>) -> Result<Value> {
         }
     }
 
+    if let Some(name) = &issuer.token_header {
+        table["token-header"] = json!(name.as_str());
+    }
+
     let names = &issuer.claim_names;
     if let Some(name) = &names.audience {
         table["audience-claim"] = json!(name);

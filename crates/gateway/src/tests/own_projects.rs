@@ -269,3 +269,45 @@ async fn route_names_the_protocol_that_a_registration_leaves_out() {
     assert_eq!(client.call("GET", "/named", None).await.status, 200);
     assert_eq!(client.call("GET", "/unnamed", None).await.status, 503);
 }
+
+#[tokio::test]
+async fn token_in_the_header_of_its_issuer_replaces_authorization() {
+    let gateway = TestGateway::with_authentication().await;
+    let issuer = json!({
+        "issuer": "todo", "application": true, "subject-claim": "user_id", "token-header": "X-Token",
+        "keys": [{"id": "1", "algorithm": "HS256", "key": APPLICATION_SECRET, "allow-short": true}]
+    });
+    let settings = serde_json::from_value(
+        json!({"issuers": [issuer], "access": [{"path": "/open", "public": true}]}),
+    );
+    gateway
+        .app
+        .authenticator()
+        .unwrap()
+        .apply(settings.unwrap());
+    let show = async |headers: HeaderMap| format!("{:?}", headers.get("authorization"));
+    register(&gateway, "http", Router::new().fallback(show)).await;
+    gateway.set_routes(json!([{"path": "/{page}", "service": "/task"}]));
+    gateway.wait_for("/open").await;
+
+    let valid = &*token(json!({"user_id": 7}));
+    for (headers, status) in [
+        (vec![("x-token", valid)], 200),
+        (
+            vec![("x-token", valid), ("authorization", "Bearer a.b.c")],
+            200,
+        ),
+        (vec![("x-token", "null"), ("authorization", valid)], 200),
+        (vec![("x-token", "a.b.c"), ("authorization", valid)], 401),
+        (vec![("x-token", valid), ("x-token", "a.b.c")], 401),
+        (vec![("x-other", valid)], 401),
+    ] {
+        let response = gateway
+            .client()
+            .await
+            .call_with("GET", "/own", &headers, "")
+            .await;
+        assert_eq!(response.status, status, "{headers:?}");
+        assert_eq!(response.body.contains(valid), status == 200, "{response:?}");
+    }
+}
