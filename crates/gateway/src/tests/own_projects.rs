@@ -311,3 +311,49 @@ async fn token_in_the_header_of_its_issuer_replaces_authorization() {
         assert_eq!(response.body.contains(valid), status == 200, "{response:?}");
     }
 }
+
+#[tokio::test]
+async fn no_spelling_of_gin_overrides_a_field_from_the_token() {
+    let fields = json!({"user_id": "user_id", "readers": "user_id", "parent.readers": "user_id"});
+    let gateway = start(json!({"from-token": fields, "conventions": "gin"})).await;
+    let token = token(json!({"user_id": 7}));
+
+    for query in [
+        "",
+        "USERID=8&Readers[0]=8",
+        "Parent=%7B%22READERS%22:[8]%7D",
+        "parent[readers]=8",
+    ] {
+        for body in [
+            "",
+            r#"{"User_Id":8,"READERS":[8],"PARENT":{"Readers":[8]}}"#,
+        ] {
+            let (_, task) = post(&gateway, &format!("/tasks?{query}"), &token, body).await;
+            let found = json!([task["user_id"], task["readers"], task["parent"]["readers"]]);
+            assert_eq!(found, json!([7, [7], [7]]), "{query} {body}: {task}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn parameters_of_a_search_form_are_read_or_refused() {
+    let gateway = start(json!({"unknown-fields": "refuse"})).await;
+    let token = token(json!({"user_id": 7}));
+
+    for (query, pointer, expected) in [
+        ("user_id=&readers=&_t=1767", "/data/userId", json!("0")),
+        (
+            "readers[1]=5&readers[0]=4",
+            "/data/readers",
+            json!(["4", "5"]),
+        ),
+        ("parent[user_id]=4", "/data/parent/userId", json!("4")),
+        ("UserID=4", "/code", json!(400)),
+        ("parent.UserID=4", "/code", json!(400)),
+        ("user_id[gte]=4", "/code", json!(400)),
+        ("readers[0][id]=4", "/code", json!(400)),
+    ] {
+        let (_, json) = post(&gateway, &format!("/tasks?{query}"), &token, "").await;
+        assert_eq!(json.pointer(pointer), Some(&expected), "{query}: {json}");
+    }
+}
