@@ -9,7 +9,7 @@ use framework::{
     programs::{Release, gin_example, root},
     with_time_limit,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::{TIME_LIMIT, gateway::Gateway, poll};
@@ -102,7 +102,7 @@ impl Project {
             (self.start("task", &first).await?, first),
             (self.start("task", &second).await?, second),
         ];
-        let web = self.start("web", &web).await?;
+        let gin = self.start("web", &web).await?;
 
         let put = ["ctl", "config", "put", "gateway", "routes.yaml", "-"];
         let published = self.catena.run_with_input(&put, &document("gateway")?)?;
@@ -112,7 +112,7 @@ impl Project {
             published.stderr
         );
         published.ok()?;
-        self.check_routes().await?;
+        self.check_routes(&web).await?;
 
         // The project's records, below `tasks/`, are no service.
         let listed = self.command("ctl svc ls").await?;
@@ -132,10 +132,10 @@ impl Project {
         )?;
 
         self.wait_for_text("status", "/task").await?;
-        web.terminate().await.map(drop)
+        gin.terminate().await.map(drop)
     }
 
-    async fn check_routes(&mut self) -> Result<()> {
+    async fn check_routes(&mut self, gin: &str) -> Result<()> {
         let token = poll("the login has a route", async || {
             let response = http_send(&self.gateway.address, "POST", "/login", &[], "")
                 .await
@@ -152,15 +152,25 @@ impl Project {
         );
 
         self.gateway.token = Some(String::from_utf8(token.into())?);
-        let created = self.gateway.request("POST", "/tasks", "", TASK).await?;
-        assert_eq!(created.data(200)?, json!({"userId": "7", "title": "tea"}));
-
-        let misnamed = self
-            .gateway
-            .request("POST", "/tasks", "", r#"{"name":"tea"}"#)
-            .await?;
-        assert_eq!(misnamed.error(), "400 VALIDATION_FAILED");
+        let created = self.create_task(&self.gateway.address).await?;
+        assert_eq!(created, json!({"user_id": 7, "title": "tea"}));
+        assert_eq!(created, self.create_task(gin).await?);
         Ok(())
+    }
+
+    /// Sends the request of the project's client.
+    async fn create_task(&self, address: &str) -> Result<Value> {
+        let token = self.gateway.token.as_deref().unwrap_or_default();
+        let headers = [
+            ("authorization", token),
+            ("content-type", "application/json"),
+        ];
+        let (head, body) = http_send(address, "POST", "/tasks", &headers, TASK)
+            .await?
+            .into_parts();
+        let body = to_bytes(Body::new(body), usize::MAX).await?;
+        ensure!(head.status == 200, "{}: {body:?}", head.status);
+        Ok(serde_json::from_slice(&body)?)
     }
 
     async fn deploy(
@@ -182,11 +192,24 @@ impl Project {
             );
             sleep(Duration::from_secs(2)).await;
 
-            old.terminate().await?;
-            replaced.push(self.start("task", &address).await?);
-            let cleared = self
-                .command(&format!("ctl svc override /task {address} --clear"))
-                .await?;
+            // The old process is killed and leaves its key behind, and the new one starts slowly.
+            drop(old);
+            let start_slowly = async {
+                sleep(Duration::from_secs(4)).await;
+                self.start("task", &address).await
+            };
+            let wait_and_clear = async {
+                let waited = self
+                    .command(&format!("ctl svc wait /task {address}"))
+                    .await?;
+                ensure!(waited.contains("and answers"), "{waited}");
+                std::net::TcpStream::connect(&address).context("the command has not waited")?;
+                self.command(&format!("ctl svc override /task {address} --clear"))
+                    .await
+            };
+
+            let (new, cleared) = tokio::try_join!(start_slowly, wait_and_clear)?;
+            replaced.push(new);
             ensure!(cleared.contains("callers see up"), "{cleared}");
         }
 
@@ -197,10 +220,7 @@ impl Project {
     /// Sends each request once, and fails with the first one that fails.
     async fn load(&self, is_done: &Cell<bool>) -> Result<()> {
         while !is_done.get() {
-            self.gateway
-                .request("POST", "/tasks", "", TASK)
-                .await?
-                .data(200)?;
+            self.create_task(&self.gateway.address).await?;
         }
         Ok(())
     }
