@@ -120,10 +120,19 @@ pub fn go_instances() -> Result<Tool, MissingProgram> {
 /// (`gateway ADDRESS SERVICE_ADDRESS`), building it if necessary. `tests/peers/grpc-gateway/echo.proto`
 /// describes the service.
 pub fn grpc_gateway() -> Result<PathBuf, MissingProgram> {
-    let module = peers_dir().join("grpc-gateway");
+    with_generated_code("grpc-gateway")
+}
+
+/// Returns the servers and clients of Gin, grpc-go and Kitex, building them if necessary.
+pub fn go_frameworks() -> Result<PathBuf, MissingProgram> {
+    with_generated_code("frameworks")
+}
+
+fn with_generated_code(name: &'static str) -> Result<PathBuf, MissingProgram> {
+    let module = peers_dir().join(name);
     let built = pin(&module).and_then(|mut pin| {
         pin.extend(fs::read(module.join("echo.proto"))?);
-        install_once("grpc-gateway", &pin, |dir| {
+        install_once(name, &pin, |dir| {
             let go = |command: &str| {
                 let mut go = Command::new("go");
                 // The generators then share compiled packages with the program.
@@ -133,13 +142,14 @@ pub fn grpc_gateway() -> Result<PathBuf, MissingProgram> {
             };
             run_install_command(go("generate"), "go")?;
             let mut build = go("build");
-            build.arg("-o").arg(dir.join("grpc-gateway"));
+            // A dependency of Kitex uses a private function of `encoding/json`.
+            build.args(["-ldflags=-checklinkname=0", "-o"]).arg(dir.join(name));
             run_install_command(build, "go")
         })
     });
 
-    let dir = built.map_err(|error| MissingProgram::new("grpc-gateway", error))?;
-    Ok(dir.join("grpc-gateway"))
+    let dir = built.map_err(|error| MissingProgram::new(name, error))?;
+    Ok(dir.join(name))
 }
 
 /// Returns the service in `docs/examples/go`, building it if necessary.

@@ -53,7 +53,8 @@ pub use envoy::envoy;
 pub use etcd::{Programs, Release};
 pub use faketime::faketime_library;
 pub use go::{
-    RegistryLibrary, etcd_benchmark, gin_example, go_example, go_instances, grpc_gateway, grpcurl,
+    RegistryLibrary, etcd_benchmark, gin_example, go_example, go_frameworks, go_instances,
+    grpc_gateway, grpcurl,
 };
 pub(crate) use install::install_time;
 pub use install::{MissingProgram, install_once, peers_dir, root, run_install_command, target_dir};

@@ -26,6 +26,7 @@
 //! - [`chat`]: chat rooms that several processes share;
 //! - [`transcoding`]: REST calls of any gRPC service;
 //! - [`grpc_gateway`]: the same REST calls through Catena and through grpc-gateway;
+//! - [`frameworks`]: the real Gin, grpc-go and Kitex behind and beside the gateway;
 //! - [`nginx_comparison`]: generated requests through nginx and through the gateway.
 
 #![allow(
@@ -39,6 +40,7 @@ mod deadlines;
 #[path = "../../../crates/gateway/src/tests/fixture/mod.rs"]
 mod fixture;
 mod forms;
+mod frameworks;
 mod grpc_gateway;
 mod idempotency;
 mod issuers;

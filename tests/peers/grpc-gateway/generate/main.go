@@ -1,4 +1,5 @@
 // Generates the package internal/echo from echo.proto. It takes the place of protoc, which need not be installed.
+// An argument names another module with such a file.
 package main
 
 import (
@@ -20,14 +21,20 @@ import (
 	"google.golang.org/protobuf/types/pluginpb"
 )
 
-const source, output = "echo.proto", "internal/echo"
+const source = "echo.proto"
 
 func main() {
+	module := "."
+	if len(os.Args) > 1 {
+		module = os.Args[1]
+	}
+	output := filepath.Join(module, "internal/echo")
+
 	linked := protocompile.ResolverFunc(func(path string) (protocompile.SearchResult, error) {
 		file, err := protoregistry.GlobalFiles.FindFileByPath(path)
 		return protocompile.SearchResult{Desc: file}, err
 	})
-	resolver := protocompile.CompositeResolver{&protocompile.SourceResolver{}, linked}
+	resolver := protocompile.CompositeResolver{&protocompile.SourceResolver{ImportPaths: []string{module}}, linked}
 	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(resolver)}
 	files, err := compiler.Compile(context.Background(), source)
 	if err != nil {
@@ -39,7 +46,7 @@ func main() {
 		log.Fatal(err)
 	}
 	for _, plugin := range []string{"protoc-gen-go", "protoc-gen-go-grpc", "protoc-gen-grpc-gateway"} {
-		if err := runPlugin(plugin, request); err != nil {
+		if err := runPlugin(plugin, output, request); err != nil {
 			log.Fatalf("%s: %v", plugin, err)
 		}
 	}
@@ -57,7 +64,7 @@ func addFile(request *pluginpb.CodeGeneratorRequest, file protoreflect.FileDescr
 	request.ProtoFile = append(request.ProtoFile, protodesc.ToFileDescriptorProto(file))
 }
 
-func runPlugin(name string, request *pluginpb.CodeGeneratorRequest) error {
+func runPlugin(name, output string, request *pluginpb.CodeGeneratorRequest) error {
 	input, err := proto.Marshal(request)
 	if err != nil {
 		return err
