@@ -143,7 +143,9 @@ fn with_generated_code(name: &'static str) -> Result<PathBuf, MissingProgram> {
             run_install_command(go("generate"), "go")?;
             let mut build = go("build");
             // A dependency of Kitex uses a private function of `encoding/json`.
-            build.args(["-ldflags=-checklinkname=0", "-o"]).arg(dir.join(name));
+            build
+                .args(["-ldflags=-checklinkname=0", "-o"])
+                .arg(dir.join(name));
             run_install_command(build, "go")
         })
     });

@@ -173,7 +173,7 @@ async fn instances(registry: &Registry, service: &ServiceName) -> Result<()> {
     let mut rows = vec![COLUMNS.map(str::to_owned)];
     rows.extend(instances.iter().map(|instance| row(instance)));
     for [_id, _endpoints, state, ..] in rows.iter_mut().rev().take(details.kept.len()) {
-        state.push_str(", kept after an outage");
+        state.push_str(", unregistered, but kept by callers that saw an outage");
     }
     if !instances.iter().any(|instance| has_attributes(instance)) {
         for row in &mut rows {

@@ -125,9 +125,7 @@ fn recognise(
         Some(address) if candidate.is_instance_at(place, address) => {
             Ok(Some((candidate, addresses)))
         }
-        Some(_) if is_expected && kv.lease == 0 => Err(Unreadable::new(
-            "the key has no lease, and the value is not an address of the form host:port",
-        )),
+        Some(_) if is_expected && kv.lease == 0 => Err(candidate.missing_lease()),
         _ if is_expected || candidate.describes_its_service() => Err(candidate.missing_address()),
         _ => Ok(None),
     }
@@ -167,7 +165,8 @@ impl Candidate<'_> {
 
         if value.addresses.is_empty() {
             let names_protocol = !value.protocol.is_empty() || key.id.contains('@');
-            let is_plausible = address.is_unambiguous() && !value.has_other_fields && !is_doubtful;
+            let is_plausible =
+                address.is_unambiguous() && !value.has_other_fields() && !is_doubtful;
             return has_lease && (names_protocol || is_plausible);
         }
 
@@ -183,8 +182,13 @@ impl Candidate<'_> {
             Place::Anywhere | Place::AddedPrefix => false,
         };
         let ends_in_address = key.addresses().iter().any(|own| own.is_same(address));
+        let has_usual_fields = if place == Place::Anywhere {
+            !value.has_other_fields()
+        } else {
+            value.unrelated_field().is_none()
+        };
         if is_standard
-            || (ends_in_address && (has_lease || !value.has_other_fields))
+            || (ends_in_address && (has_lease || has_usual_fields))
             || (has_lease && key.id == lease.to_string())
             || self.describes_its_service()
         {
@@ -202,7 +206,7 @@ impl Candidate<'_> {
                 (Place::Anywhere, Form::Text) => {
                     address.is_unambiguous() && key.names_instance_at(address)
                 }
-                (Place::Anywhere, _) => !value.has_other_fields,
+                (Place::Anywhere, _) => !value.has_other_fields(),
                 (Place::AddedPrefix | Place::NamedFolder | Place::Plain, _) => true,
             }
     }
@@ -212,6 +216,14 @@ impl Candidate<'_> {
         self.lease != 0
             && !self.value.addresses.is_empty()
             && self.key.has_folder_named(&self.value.service)
+    }
+
+    fn missing_lease(&self) -> Unreadable {
+        let reason = match self.value.unrelated_field() {
+            Some(name) => format!("has the unknown field {name:?}"),
+            None => "is not an address of the form host:port".to_owned(),
+        };
+        Unreadable(format!("the key has no lease, and the value {reason}"))
     }
 
     fn missing_address(&self) -> Unreadable {

@@ -3,7 +3,7 @@
 use crate::{Status, WEIGHT_MAX};
 
 /// The names under which registrations have these properties.
-const STATE_FIELDS: [&str; 7] = [
+pub(super) const STATE_FIELDS: [&str; 7] = [
     "weight", "enable", "enabled", "disabled", "healthy", "status", "state",
 ];
 

@@ -275,14 +275,17 @@ async fn state_and_weight_are_honoured_or_reported() {
         (r#""weight":0.2"#, true, 1),
     ] {
         let value = format!(r#"{{"addr":"10.0.0.1:80",{field}}}"#);
-        let registry = registry_with("/stock/10.0.0.1:80", &value, LEASE).await;
-        let instance = only_instance(&registry, "/stock").await;
-        assert_eq!(instance.is_callable(), is_callable, "{field}");
-        assert_eq!(
-            registry.remarks(&instance.service).await.unwrap().len(),
-            remarks,
-            "{field}"
-        );
+        for lease in [LEASE, 0] {
+            let registry = registry_with("/stock/10.0.0.1:80", &value, lease).await;
+            let name = ServiceName::lenient("/stock").unwrap();
+            let instance = registry.instances(&name).await.unwrap().instances[0].clone();
+            assert_eq!(instance.is_callable(), is_callable, "{field}");
+            assert_eq!(
+                registry.remarks(&instance.service).await.unwrap().len(),
+                remarks,
+                "{field}"
+            );
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value as Json};
 
-use super::state::State;
+use super::state::{STATE_FIELDS, State};
 use crate::layout::Unreadable;
 
 /// The names of the field with the address, by precedence.
@@ -47,8 +47,8 @@ pub(super) struct Value {
     pub(super) region: Option<String>,
     pub(super) zone: Option<String>,
     pub(super) labels: BTreeMap<String, String>,
-    /// Whether it has fields that registrations do not usually have.
-    pub(super) has_other_fields: bool,
+    /// The fields that registrations do not usually have, or that ordinary records have too.
+    other_fields: Vec<String>,
 }
 
 impl Value {
@@ -78,6 +78,18 @@ impl Value {
             addresses: vec![text.trim_matches('"').to_owned()],
             ..Self::default()
         })
+    }
+
+    pub(super) fn has_other_fields(&self) -> bool {
+        !self.other_fields.is_empty()
+    }
+
+    /// One of the other fields that says nothing about the state.
+    pub(super) fn unrelated_field(&self) -> Option<&str> {
+        self.other_fields
+            .iter()
+            .map(String::as_str)
+            .find(|name| !STATE_FIELDS.contains(name))
     }
 
     fn of_json(object: Map<String, Json>) -> Result<Self, Unreadable> {
@@ -124,10 +136,11 @@ impl Value {
                 .unwrap_or_default(),
             region: fields.take_text(&["region"]),
             zone: fields.take_text(&["zone"]),
-            has_other_fields: fields
+            other_fields: fields
                 .0
-                .keys()
-                .any(|name| !UNUSED_FIELDS.contains(&name.as_str())),
+                .into_keys()
+                .filter(|name| !UNUSED_FIELDS.contains(&name.as_str()))
+                .collect(),
         })
     }
 }
