@@ -11,6 +11,22 @@ const SEGMENTS_MAX: usize = 64;
 /// Characters that have a meaning in globs, regular expressions or the patterns of other routers.
 const FOREIGN_CHARACTERS: [char; 8] = ['*', '<', '>', '[', ']', '\\', '|', '^'];
 
+/// Whether a character has no width. Web pages insert these to allow a line break.
+fn is_invisible(character: char) -> bool {
+    matches!(character, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+}
+
+/// A rule for a copied path must match what its author sees. In other scripts than Latin, such a
+/// character can be a part of a word, and stays.
+fn as_seen(segment: &str) -> String {
+    let visible = segment.replace(is_invisible, "");
+    if visible.is_ascii() {
+        visible
+    } else {
+        segment.to_owned()
+    }
+}
+
 /// A path with parameters: `/items/{id}`, or `/files/{*rest}` for `/files` and all paths below it. The
 /// [module](super) lists the aliases.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,6 +117,7 @@ pub(super) fn decode_segment(text: &str) -> Option<Cow<'_, str>> {
 impl PathPattern {
     /// Parses a pattern. Returns `None` if it is invalid.
     pub fn parse(text: &str) -> Option<Self> {
+        let text = &Vec::from_iter(text.split('/').map(as_seen)).join("/");
         // Misplaced aliases, as in `/a/**/b`, are literal text, and the pattern has a warning.
         Self::parse_with(text, true).or_else(|| Self::parse_with(text, false))
     }
@@ -318,6 +335,18 @@ mod tests {
         ] {
             assert_eq!(pattern(text).shape(), shape);
             assert_eq!(pattern(text).warning(), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn invisible_character_anywhere_changes_nothing() {
+        let clean = "/admin/{id}/{*rest}";
+        for at in 0..=clean.len() {
+            for invisible in ['\u{200b}', '\u{feff}', '\u{ad}'] {
+                let mut copied = clean.to_owned();
+                copied.insert(at, invisible);
+                assert_eq!(pattern(&copied), pattern(clean), "{copied:?}");
+            }
         }
     }
 }
