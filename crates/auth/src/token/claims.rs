@@ -61,8 +61,8 @@ impl Claims {
             exp: seconds(&all, "exp")?.ok_or_else(|| missing("exp"))?,
             nbf: seconds(&all, "nbf")?,
             iat: seconds(&all, "iat")?,
-            jti: text(&all, "jti")?,
-            sid: text(&all, "sid")?,
+            jti: id(&all, "jti")?,
+            sid: id(&all, "sid")?,
             all,
         })
     }
@@ -202,6 +202,14 @@ fn text(claims: &Map<String, Value>, name: &str) -> Result<Option<String>, Inval
     }
 }
 
+/// Applications also number their tokens and sessions.
+fn id(claims: &Map<String, Value>, name: &str) -> Result<Option<String>, InvalidToken> {
+    match find(claims, name) {
+        Some(Value::Number(number)) => Ok(Some(number.to_string())),
+        _ => text(claims, name),
+    }
+}
+
 /// A string or a list of strings. Empty if the claim is missing.
 fn texts<'a>(claims: &'a Map<String, Value>, name: &str) -> Result<Vec<&'a str>, InvalidToken> {
     let texts = match find(claims, name) {
@@ -233,4 +241,17 @@ fn missing(name: &str) -> InvalidToken {
 pub(super) fn parse<T: DeserializeOwned>(part: &str) -> Option<T> {
     let json = BASE64_URL_SAFE_NO_PAD.decode(part).ok()?;
     serde_json::from_slice(&json).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_of_tokens_and_sessions_can_be_numbers() {
+        let all = serde_json::from_str(r#"{"exp":1,"jti":5,"sid":6}"#).unwrap();
+        let claims = Claims::new(all).unwrap();
+        assert_eq!(claims.jti.as_deref(), Some("5"));
+        assert_eq!(claims.sid.as_deref(), Some("6"));
+    }
 }
