@@ -83,13 +83,18 @@ async fn no_route_to_the_upstream_passes_the_clients_identity_on() {
     let mut client = gateway.client().await;
 
     for path in ["/cart/help", "/news", "/guests"] {
-        client
-            .call_with("GET", path, &[("x-role", "root")], "")
-            .await;
-        assert!(
-            !shop.take_requests()[0].headers.contains_key("x-role"),
-            "{path}"
-        );
+        for name in [
+            "x-role",
+            "x_role",
+            "grpc-metadata-x-role",
+            "grpc-metadata-x_role",
+        ] {
+            client.call_with("GET", path, &[(name, "root")], "").await;
+            assert!(
+                !shop.take_requests()[0].headers.contains_key(name),
+                "{path} {name}"
+            );
+        }
     }
     assert_eq!(&*login.take_requests()[0].line, "GET /guest/");
 }
@@ -110,4 +115,24 @@ async fn a_cached_answer_lets_no_request_pass() {
     let refused = client.call("GET", "/cart", None).await;
     assert_eq!(refused.reason(), "AUTH_REQUEST_FAILED");
     assert_eq!(refused.headers["x-stale"], "1");
+}
+
+#[tokio::test]
+async fn another_route_keeps_the_user_of_its_token() {
+    let gateway = TestGateway::with_authentication().await;
+    let shop = EchoService::start().await;
+    let ask = json!({"url": shop.url(), "path": "/check", "headers": ["x-user-id"]});
+    gateway.set_routes(json!([
+        {"path": "/api", "url": shop.url()},
+        {"path": "/web", "url": shop.url(), "auth-request": ask},
+    ]));
+
+    let token = format!("Bearer {}", gateway.token(&[]).await);
+    let headers = [("authorization", token.as_str()), ("x-user-id", "root")];
+    gateway
+        .client()
+        .await
+        .call_with("GET", "/api", &headers, "")
+        .await;
+    assert_ne!(shop.take_requests()[0].headers["x-user-id"], "root");
 }

@@ -141,7 +141,7 @@ impl Route {
         protocol: Protocol,
     ) -> impl Future<Output = Result<Response<Body>>> {
         match &self.gatekeeper {
-            None => Either::Left(self.serve(request, protocol, self.reserved_headers.as_ref())),
+            None => Either::Left(self.serve(request, protocol, None)),
             Some(gatekeeper) => {
                 Either::Right(Box::pin(self.ask_and_serve(gatekeeper, request, protocol)))
             }
@@ -160,9 +160,6 @@ impl Route {
             ControlFlow::Break(refusal) => return Ok(refusal),
         };
 
-        if let Some(reserved) = &self.reserved_headers {
-            reserved.apply_to_request(request.headers_mut());
-        }
         let mut response = self
             .serve(request, protocol, Some(&pass.for_upstream))
             .await?;
@@ -183,6 +180,11 @@ impl Route {
         protocol: Protocol,
         verified: Option<&HeaderChanges<HeaderValue>>,
     ) -> Result<Response<Body>> {
+        // This comes first, because the verified token can set a header of the same name.
+        if let Some(reserved) = &self.reserved_headers {
+            reserved.apply_to_request(request.headers_mut());
+        }
+
         let (settings, options) = (&*self.settings, &self.shared.options);
         let changes = settings.request_headers.as_ref();
         let changes = changes.map(|changes| changes.fill(&settings.path, request));

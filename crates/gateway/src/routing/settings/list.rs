@@ -163,26 +163,43 @@ fn warn_about_lost_restrictions(routes: &mut [RouteSettings]) {
 
 /// Gives each route the `headers` of those with an `auth-request` that it escapes, or whose upstream it shares.
 fn reserve_headers(routes: &mut [RouteSettings]) {
-    // An upstream verifies these itself, and its other routes need the client's.
-    let credentials = [header::AUTHORIZATION, header::COOKIE];
-
     let guarded = routes.iter().filter(|route| route.auth_request().is_some());
     for other in Vec::from_iter(guarded.cloned()) {
+        let set = other
+            .auth_request()
+            .into_iter()
+            .flat_map(|request| &request.headers);
+        let names = Vec::from_iter(set.flat_map(reserved_names));
         for route in routes.iter_mut() {
-            if !route.target.overlaps(&other.target) && !route.escapes(&other) {
+            if !route.target.may_share_instances(&other.target) && !route.escapes(&other) {
                 continue;
             }
-            for name in other
-                .auth_request()
-                .iter()
-                .flat_map(|request| &request.headers)
-            {
-                if !credentials.contains(name) && !route.reserved_headers.contains(name) {
+            for name in &names {
+                if !route.reserved_headers.contains(name) {
                     route.reserved_headers.push(name.clone());
                 }
             }
         }
     }
+}
+
+/// The names under which a client could send a header. A `grpc` route removes `grpc-metadata-`.
+fn reserved_names(name: &HeaderName) -> Vec<HeaderName> {
+    // An upstream verifies these itself, and its other routes need the client's.
+    let is_credential = |name: &HeaderName| [header::AUTHORIZATION, header::COOKIE].contains(name);
+    if is_credential(name) {
+        return Vec::new();
+    }
+
+    let plain = name
+        .as_str()
+        .trim_start_matches("grpc-metadata-")
+        .replace('_', "-");
+    [format!("grpc-metadata-{plain}"), plain]
+        .iter()
+        .filter_map(|name| name.parse().ok())
+        .filter(|name| !is_credential(name))
+        .collect()
 }
 
 /// Finds different upstreams with one name, which would share their circuit breakers.

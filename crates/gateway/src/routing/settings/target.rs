@@ -45,6 +45,18 @@ impl Target {
         self.service_names().iter().any(|name| names.contains(name))
     }
 
+    /// Like [`overlaps`](Self::overlaps), but `shop` can also be the short name of `/company/shop/v1`.
+    pub(super) fn may_share_instances(&self, other: &Self) -> bool {
+        let is_part = |short: &str, long: &str| long.split('/').any(|part| part == short);
+        let others = other.service_names();
+        let has_alias = |own: &&str| {
+            others
+                .iter()
+                .any(|other| is_part(own, other) || is_part(other, own))
+        };
+        self.overlaps(other) || self.service_names().iter().any(has_alias)
+    }
+
     /// Whether both are different upstreams with the same name.
     pub(super) fn has_name_of(&self, other: &Self) -> bool {
         let Self::Url(
