@@ -46,6 +46,12 @@ async fn the_upstream_gets_the_headers_of_the_answer_and_not_those_of_the_client
 
     let question = login.take_requests().remove(0);
     assert_eq!((&*question.line, question.body.len()), ("GET /check", 0));
+    assert_eq!(question.headers["x-real-ip"], "127.0.0.1");
+    let host = question.headers["x-forwarded-host"].to_str().unwrap();
+    assert_eq!(
+        question.headers["x-original-url"],
+        format!("http://{host}/cart?a")
+    );
     assert_eq!(question.headers["cookie"], "s=1");
     assert_eq!(question.headers["x-original-uri"], "/cart?a");
 
@@ -127,12 +133,66 @@ async fn another_route_keeps_the_user_of_its_token() {
         {"path": "/web", "url": shop.url(), "auth-request": ask},
     ]));
 
-    let token = format!("Bearer {}", gateway.token(&[]).await);
+    let token = gateway.token(&[]).await;
     let headers = [("authorization", token.as_str()), ("x-user-id", "root")];
     gateway
         .client()
         .await
         .call_with("GET", "/api", &headers, "")
         .await;
-    assert_ne!(shop.take_requests()[0].headers["x-user-id"], "root");
+    assert_eq!(shop.take_requests()[0].headers["x-user-id"], "bob");
+}
+
+#[tokio::test]
+async fn body_of_a_refusal_reaches_browsers_and_routes_that_ask_for_it() {
+    let (gateway, login, _shop) = start().await;
+    let mut client = gateway.client().await;
+
+    for (pass_body, accept, content_type, is_passed) in [
+        (false, "text/html", "text/html", true),
+        (false, "text/html", "text/plain", false),
+        (false, "*/*", "text/html", false),
+        (true, "*/*", "text/plain", true),
+    ] {
+        let ask = json!({"url": login.url(), "path": "/check", "pass-body": pass_body});
+        gateway.set_routes(json!([{"path": "/a", "status": 200, "auth-request": ask}]));
+        login.respond_with(Message {
+            body: "sign in".into(),
+            ..Message::new("403", &[("content-type", content_type)])
+        });
+
+        let refusal = client
+            .call_with("GET", "/a", &[("accept", accept)], "")
+            .await;
+        assert_eq!(refusal.status, 403);
+        assert_eq!(refusal.body == "sign in", is_passed, "{refusal:?}");
+    }
+}
+
+#[tokio::test]
+async fn protected_response_is_not_for_shared_caches() {
+    let (gateway, _login, shop) = start().await;
+    let mut client = gateway.client().await;
+
+    for (written, sent) in [
+        ("", "private"),
+        ("Public, s-maxage=9, max-age=5", "private, max-age=5"),
+        ("no-store", "no-store"),
+    ] {
+        shop.respond_with(Message::new("200", &[("cache-control", written)]));
+        let response = client.call("GET", "/cart", None).await;
+        assert_eq!(response.headers["cache-control"], sent);
+    }
+}
+
+#[tokio::test]
+async fn renewed_cookie_reaches_the_client_although_the_upstream_fails() {
+    let (gateway, login, _shop) = start().await;
+    login.respond_with(Message::new("200", &[("set-cookie", "s=2")]));
+    let ask = json!({"url": login.url(), "path": "/check"});
+    gateway.set_routes(json!([{"path": "/a", "service": "absent", "auth-request": ask}]));
+
+    let response = gateway.client().await.call("GET", "/a", None).await;
+    assert_eq!(response.reason(), "NO_INSTANCE");
+    assert_eq!(response.headers["set-cookie"], "s=2");
 }

@@ -160,16 +160,15 @@ impl Route {
             ControlFlow::Break(refusal) => return Ok(refusal),
         };
 
-        let mut response = self
+        let mut response = match self
             .serve(request, protocol, Some(&pass.for_upstream))
-            .await?;
-        // The upstream has the last word, as in a logout.
-        let headers = response.headers_mut();
-        let own = Vec::from_iter(headers.get_all(header::SET_COOKIE).iter().cloned());
-        headers.remove(header::SET_COOKIE);
-        for cookie in pass.cookies.into_iter().chain(own) {
-            headers.append(header::SET_COOKIE, cookie);
-        }
+            .await
+        {
+            // A renewed session can have made the client's cookie invalid.
+            Err(error) if !pass.cookies.is_empty() => protocol.error_response(error),
+            served => served?,
+        };
+        pass.finish(response.headers_mut());
         Ok(response)
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use catena_registry::ServiceName;
+use catena_registry::{Scheme, ServiceName};
 use http::{HeaderName, Uri};
 use serde::{
     Deserialize, Deserializer,
@@ -23,6 +23,8 @@ pub(in crate::routing) struct AuthRequest {
     pub(in crate::routing) target: Uri,
     /// The headers of the answer that the upstream gets.
     pub(in crate::routing) headers: Vec<HeaderName>,
+    /// Whether all clients get the body of a refusal. Otherwise, only browsers get a page.
+    pub(in crate::routing) passes_body: bool,
 }
 
 /// The setting as it is written.
@@ -36,7 +38,7 @@ pub(super) enum AuthRequestSetting {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct Fields {
     service: Option<Parsed<ServiceName>>,
     url: Option<Urls>,
@@ -45,6 +47,9 @@ struct Fields {
     path: String,
     #[serde(default)]
     headers: ParsedList<HeaderName>,
+    protocol: Option<String>,
+    #[serde(default)]
+    pass_body: bool,
 }
 
 impl Fields {
@@ -53,9 +58,17 @@ impl Fields {
         if self.trust.is_some() && !self.url.as_ref().is_some_and(Urls::has_https) {
             return Err("`trust` only with a `url` that starts with https://");
         }
+        let scheme = match &self.protocol {
+            None => None,
+            Some(name) if name.eq_ignore_ascii_case("http") && self.service.is_some() => {
+                Some(Scheme::Http)
+            }
+            Some(_) => return Err("`protocol` only as http, and with a `service`"),
+        };
+
         let ends_in_slash = self.url.as_ref().is_some_and(|urls| urls.ends_in_slash);
         let (mut base, address) = match (self.service, self.url) {
-            (Some(Parsed(name)), None) => (String::new(), Address::Service(name, None)),
+            (Some(Parsed(name)), None) => (String::new(), Address::Service(name, scheme)),
             (None, Some(urls)) => (
                 urls.path.clone(),
                 Address::Url(urls.into_servers(self.trust, None)),
@@ -77,6 +90,7 @@ impl Fields {
             target: target
                 .ok_or("a `path` with a leading slash and no placeholders, such as /check")?,
             headers: self.headers.0,
+            passes_body: self.pass_body,
         })
     }
 }
