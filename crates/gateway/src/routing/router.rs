@@ -254,6 +254,13 @@ impl Routing {
             .find(request)
             .map(|index| &routes.routes[index]);
         let Some(route) = found.filter(|route| !self.keeps(request, &route.settings)) else {
+            // Operators need the gateway's own paths to end the maintenance.
+            if let Some(site) = site
+                && !is_own_path(request.uri().path(), self.served())
+            {
+                site.check_open(request)?;
+            }
+
             let timeout = routes.request_timeout.filter(|_| sender == Sender::Client);
             return match Protocol::of(request) {
                 Protocol::Http => Ok(self
@@ -337,10 +344,13 @@ impl Routing {
         })
     }
 
+    fn served(&self) -> &[Group] {
+        self.served.get().map_or(&[], Vec::as_slice)
+    }
+
     /// Whether the gateway answers a request itself, although a route matches.
     fn keeps(&self, request: &Request<Body>, route: &RouteSettings) -> bool {
-        let served = self.served.get().map_or(&[][..], Vec::as_slice);
-        let yields = |auth: Option<&AuthSettings>| route.yields(request, served, auth);
+        let yields = |auth: Option<&AuthSettings>| route.yields(request, self.served(), auth);
         match &self.authenticator {
             Some(authenticator) => authenticator.with_settings(yields),
             None => yields(None),
@@ -360,10 +370,7 @@ impl Routing {
                 .find(|route| route.conditions.methods.contains(&method))
         });
         let deciding = *announced.or(routes.first())?;
-        if is_own_path(
-            request.uri().path(),
-            self.served.get().map_or(&[], Vec::as_slice),
-        ) {
+        if is_own_path(request.uri().path(), self.served()) {
             return None;
         }
 

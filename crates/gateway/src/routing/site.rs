@@ -34,14 +34,19 @@ impl Site {
         }
     }
 
-    /// Fails during maintenance, and if a page takes the place of a route's empty error.
-    pub(super) fn admit<B>(&self, route: &RouteSettings, request: &Request<B>) -> Result<()> {
+    /// Fails during maintenance.
+    pub(super) fn check_open<B>(&self, request: &Request<B>) -> Result<()> {
         let exempt = &self.settings.maintenance_exempt;
         let is_exempt = |client| exempt.iter().any(|network| network.contains(client));
         if self.settings.maintenance && !known_client(request.extensions()).is_some_and(is_exempt) {
             return Err(Error::of(&MAINTENANCE).with_retry_after(RETRY_AFTER));
         }
+        Ok(())
+    }
 
+    /// Fails during maintenance, and if a page takes the place of a route's empty error.
+    pub(super) fn admit<B>(&self, route: &RouteSettings, request: &Request<B>) -> Result<()> {
+        self.check_open(request)?;
         if let Target::Reply(Reply::Text(status, body)) = &route.target
             && !status.is_success()
             && body.is_empty()

@@ -196,7 +196,9 @@ async fn only_browsers_get_the_pages_of_their_host_for_the_gateways_own_errors()
     configure("192.0.2.1");
     let closed = gateway.get("/cart", &[SHOP, BROWSER]).await;
     assert_eq!((closed.status, &*closed.body), (503, "later"));
-    assert_eq!(gateway.get("/cart", &[SHOP]).await.reason(), "MAINTENANCE");
+    for path in ["/cart", "/users", "/orders/1"] {
+        assert_eq!(gateway.get(path, &[SHOP]).await.reason(), "MAINTENANCE");
+    }
     assert_eq!(gateway.get("/cart", &[]).await.status, 404);
     assert_eq!(gateway.get("/healthz", &[SHOP]).await.status, 200);
 }
