@@ -1,5 +1,7 @@
 //! Finds the settings that are valid by themselves, but do not fit the rest of the gateway's tables.
 
+use std::collections::HashSet;
+
 use catena_app::module::{DocumentResult, Reader};
 use catena_middleware::path::HostPatterns;
 use serde_json::Value;
@@ -28,14 +30,23 @@ pub(crate) fn advise(documents: &Reader<'_>, tables: &LiveFeatureSettings) {
     for (index, advice) in tables.routes.overlaps() {
         documents.advise(&format!("{NAME}.routes.{index}.path"), advice);
     }
+    for (index, path) in tables.routes.exact_fallbacks() {
+        let advice =
+            format!("{path} serves only one page, and not {path}app.js: write {path}{{*rest}}");
+        documents.advise(&format!("{NAME}.routes.{index}.path"), advice);
+    }
 
     let routed = HostPatterns::from_iter(tables.routes.hosts());
+    let exact: HashSet<&str> = routed.iter().collect();
+    let is_routed = |host: &str| {
+        let pattern = HostPatterns::from_iter([host.to_owned()]);
+        exact.contains(host)
+            || routed.rank(host).is_some()
+            || routed.iter().any(|named| pattern.rank(named).is_some())
+    };
     let check_hosts = |key: &str, hosts: &HostPatterns| {
         for host in hosts.iter() {
-            if routed
-                .shared_with(&HostPatterns::from_iter([host.to_owned()]))
-                .is_empty()
-            {
+            if !is_routed(host) {
                 documents.advise(
                     key,
                     format!("no route names the host {host}: check its spelling"),
@@ -44,7 +55,16 @@ pub(crate) fn advise(documents: &Reader<'_>, tables: &LiveFeatureSettings) {
         }
     };
     for (index, site) in tables.web.sites.iter().enumerate() {
-        check_hosts(&format!("{NAME}.web.sites.{index}"), &site.hosts);
+        let key = format!("{NAME}.web.sites.{index}");
+        check_hosts(&key, &site.hosts);
+
+        let has_page = |status: &str| site.error_pages.contains_key(status);
+        if has_page("502") && !has_page("503") && !has_page("5xx") {
+            documents.advise(
+                &key,
+                "a stopped upstream gives 503, not 502: write 5xx for its page",
+            );
+        }
     }
 
     for (index, policy) in tables.policies.paths.iter().enumerate() {

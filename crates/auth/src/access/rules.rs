@@ -182,6 +182,9 @@ impl AccessRules {
         let mut found = Vec::new();
         for strict in rules.iter().filter(|rule| rule.access != Access::Public) {
             for rule in rules.iter().filter(|rule| rule.access != strict.access) {
+                if let Some(message) = strict.scope().lost_method(rule.scope(), &scopes) {
+                    found.push((rule.position.unwrap_or_default(), message));
+                }
                 if let Some(example) = strict.scope().overlap(rule.scope(), &scopes) {
                     let message = format!(
                         "{strict} also applies to requests such as {example}: to decide \

@@ -176,3 +176,22 @@ fn an_overlap_is_reported_with_an_example_until_a_route_decides_it() {
     );
     assert_eq!(overlaps(&routes), []);
 }
+
+#[test]
+fn restriction_that_covers_less_than_it_seems_gets_a_warning() {
+    let warnings = |routes: Value| {
+        let settings: crate::routing::RoutingSettings = serde_json::from_value(routes).unwrap();
+        String::from_iter(settings.overlaps().into_iter().map(|(_, text)| text))
+    };
+
+    let folder = json!({"path": "/admin/", "status": 403});
+    assert!(warnings(json!([folder])).ends_with("not /admin/x: write /admin/{*rest}"));
+    let below = json!({"path": "/admin/**", "status": 403});
+    assert_eq!(warnings(json!([folder, below])), "");
+
+    let block = json!({"path": "/api/**", "methods": ["DELETE"], "status": 403});
+    let mut inner = json!({"path": "/api/users/{id}", "service": "user"});
+    assert!(warnings(json!([block, inner])).starts_with("DELETE /api/users/x escapes"));
+    inner["methods"] = json!(["GET"]);
+    assert_eq!(warnings(json!([block, inner])), "");
+}

@@ -41,16 +41,59 @@ impl Scope<'_> {
         };
         let mut hosts = self.hosts.shared_with(other.hosts).into_iter();
         let host = hosts.find(|host| !all.iter().any(|rule| is_exception(rule, host)))?;
+        Some(format!("{method} {host}{}", example(&shared)))
+    }
 
-        let texts = shared.iter().filter_map(|segment| match segment {
-            Segment::Literal(text) => Some(text.as_str()),
-            Segment::Parameter(_) => Some("x"),
-            Segment::Rest(_) => None,
-        });
+    /// A warning for `other`, if it ends this restriction of some methods without naming them. An
+    /// exception for one exact path, such as a login, is probably meant.
+    pub fn lost_method(self, other: Scope<'_>, all: &[Scope<'_>]) -> Option<String> {
+        let is_exact = other
+            .path
+            .segments()
+            .iter()
+            .all(|segment| matches!(segment, Segment::Literal(_)));
+        let is_inside = self.path.covers(other.path) && !other.path.covers(self.path);
+        if self.methods.is_empty() || !other.methods.is_empty() || is_exact || !is_inside {
+            return None;
+        }
+
+        let mut hosts = self.hosts.shared_with(other.hosts).into_iter();
+        let host = hosts.find(|host| other.hosts.rank(host) >= self.hosts.rank(host))?;
+        let is_named = |method: &Method| {
+            all.iter().any(|rule| {
+                rule.methods.contains(method)
+                    && rule.hosts == other.hosts
+                    && rule.path.shape() == other.path.shape()
+            })
+        };
+        let method = self.methods.iter().find(|method| !is_named(method))?;
         Some(format!(
-            "{method} {host}/{}",
-            Vec::from_iter(texts).join("/")
+            "{method} {host}{} escapes the restriction of {method} for {}: list the `methods` here, \
+             or repeat the restriction for this path",
+            example(other.path.segments()),
+            self.path.as_str()
         ))
+    }
+
+    /// A warning if the path ends with a slash, like a location of nginx, and none of `all` rules is for
+    /// the paths below it.
+    pub fn uncovered_folder(self, all: &[Scope<'_>]) -> Option<String> {
+        let path = self.path.as_str();
+        if path == "/" || !path.ends_with('/') {
+            return None;
+        }
+
+        let meant = PathPattern::parse(&format!("{path}{{*rest}}"))?;
+        let has_rule = all
+            .iter()
+            .any(|rule| rule.hosts == self.hosts && rule.path.shape() == meant.shape());
+        (!has_rule).then(|| {
+            format!(
+                "{path} restricts only this one path, and not {}x: write {}",
+                example(self.path.segments()),
+                meant.as_str()
+            )
+        })
     }
 
     fn accepts(self, method: &Method) -> bool {
@@ -76,6 +119,16 @@ impl PathPattern {
         let segments: Option<Vec<_>> = path.split('/').skip(1).map(literal).collect();
         segments.is_some_and(|segments| covers(self.segments(), &segments))
     }
+}
+
+/// A path that matches a pattern.
+fn example(segments: &[Segment]) -> String {
+    let texts = segments.iter().filter_map(|segment| match segment {
+        Segment::Literal(text) => Some(text.as_str()),
+        Segment::Parameter(_) => Some("x"),
+        Segment::Rest(_) => None,
+    });
+    format!("/{}", Vec::from_iter(texts).join("/"))
 }
 
 fn covers(wide: &[Segment], narrow: &[Segment]) -> bool {

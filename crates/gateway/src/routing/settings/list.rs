@@ -68,14 +68,24 @@ impl RoutingSettings {
             })
     }
 
-    /// The positions of the routes that overlap a restriction in part, each with an explanation.
+    /// The positions of the routes that overlap a restriction in part, and of the restrictions that cover less
+    /// than they seem to, each with an explanation.
     pub(crate) fn overlaps(&self) -> Vec<(usize, String)> {
         let routes = || self.routes.iter().enumerate();
         let scopes = Vec::from_iter(self.routes.iter().map(|route| route.scope()));
 
         let mut found = Vec::new();
         for (position, strict) in routes().filter(|(_, route)| route.is_restriction()) {
+            let uncovered = strict.scope().uncovered_folder(&scopes);
+            found.extend(uncovered.map(|message| (position, message)));
+
             for (index, route) in routes().filter(|(_, route)| strict.is_stricter_than(route)) {
+                // A route inside the other kinds of restriction must say that it is an exception.
+                if strict.is_block()
+                    && let Some(message) = strict.scope().lost_method(route.scope(), &scopes)
+                {
+                    found.push((index, message));
+                }
                 if let Some(example) = strict.scope().overlap(route.scope(), &scopes) {
                     let message = format!(
                         "the restriction of routes.{position} also applies to requests such as \
@@ -87,6 +97,14 @@ impl RoutingSettings {
             }
         }
         found
+    }
+
+    /// The positions of the routes whose `fallback` is for one exact path at the top of a folder.
+    pub(crate) fn exact_fallbacks(&self) -> impl Iterator<Item = (usize, &str)> {
+        self.routes.iter().enumerate().filter_map(|(index, route)| {
+            let path = route.path.as_str();
+            (route.folder()?.fallback.is_some() && path.ends_with('/')).then_some((index, path))
+        })
     }
 
     /// The position of a restriction that matches one of the gateway's own paths, but is too broad to
