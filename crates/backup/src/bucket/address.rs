@@ -30,10 +30,6 @@ pub(crate) enum AddressError {
 
 /// A bucket, and how to reach it. No error and no output has its secret.
 #[derive(Clone)]
-#[cfg_attr(
-    not(feature = "s3"),
-    expect(dead_code, reason = "only the client reads some fields")
-)]
 pub(crate) struct Address {
     pub(super) bucket: String,
     /// Empty, or with a slash at its end.
