@@ -27,8 +27,9 @@ use crate::{
     routes::{self, Group},
 };
 
-/// The order of the middleware, outermost first: for all requests, for requests to gateways, for
-/// the gateway's own routes, and for requests that a configured route passes on.
+/// The names of the middleware: for all requests, for requests to gateways, for the gateway's own
+/// routes, and for requests that a configured route passes on. `catena routes` prints the exact order
+/// of all steps.
 pub const MIDDLEWARE: [(&str, &[&str]); 4] = [
     ("all requests", &catena_middleware::chain::ORDER),
     ("gateway", &["web", "authentication", "policies", "routes"]),
@@ -131,7 +132,7 @@ pub(crate) fn definition_of(
         None => service.http(router),
         Some(live) => service
             .http_handler(live.handler(router))
-            .find_rules(live.routing.find_rules())
+            .find_rules(live.find_rules())
             .cors(live.web.cors.clone())
             .compression(live.web.compression),
     };

@@ -2,6 +2,7 @@
 //!
 //! | you want to know | look at |
 //! |---|---|
+//! | the steps of a request, in their order | `steps.rs` |
 //! | which routes the gateway serves itself | [`routes::TABLE`], `routes/` |
 //! | how these routes are documented for users | [`routes::openapi`] |
 //! | how configured routes pass requests on to other services | [`routing`] |
@@ -50,6 +51,7 @@ mod readiness;
 pub mod routes;
 pub mod routing;
 mod settings;
+mod steps;
 #[cfg(test)]
 mod tests;
 pub mod transcode;
@@ -69,5 +71,7 @@ pub use live::{LiveFeatureSettings, LiveFeatures};
 pub use module::GatewayModule;
 #[doc(hidden)]
 pub use routes::access::{annotated_operations, explain_access};
+#[doc(hidden)]
+pub use steps::STEPS;
 pub use transcode::annotated_routes;
 pub use user_client::UserClient;

@@ -2,29 +2,26 @@
 
 use std::sync::Arc;
 
-use axum::{Router, extract::Request, response::Response};
+use axum::Router;
 use catena_app::{App, UpstreamSettings};
 use catena_middleware::{
-    chain::RequestHandler, future::boxed, headers::contains, lifecycle::record_route,
+    chain::{FindRules, RequestHandler},
+    lifecycle::record_route,
 };
 use catena_redis::Redis;
 use catena_transcode::{AnnotatedRoutes, DescriptorSets, Transcoder};
-use futures_util::future::BoxFuture;
-use http::HeaderName;
 use serde::Deserialize;
 use tower::util::MapRequestLayer;
 
 use crate::{
-    idempotency::{self, IdempotencyKeys},
-    jobs::{self, Jobs},
+    idempotency::IdempotencyKeys,
+    jobs::Jobs,
     policies::{Policies, PolicySettings},
-    routing::{self, RouteOptions, Routing, RoutingSettings},
+    routing::{RouteOptions, Routing, RoutingSettings, Sender},
+    steps::{self, Steps},
     transcode::own_paths,
     web::{Web, WebSettings},
 };
-
-/// The header with the idempotency key of a request.
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static(idempotency::HEADER);
 
 /// The settings of the features: the keys `routes`, `descriptor-sets`, `upstreams`, `policies` and
 /// `web` of the table `gateway`.
@@ -114,9 +111,14 @@ impl LiveFeatures {
         self.jobs.enable();
     }
 
-    /// Creates the function that responds to requests. It applies the policies, then the configured
-    /// routes, and passes all other requests on to `router`, which has the gateway's own routes.
-    /// Each handler of `router` must call [`record_route`], which sets the route for logs and metrics.
+    /// Creates the function with which the middleware finds the route of a request, and its rules.
+    pub(crate) fn find_rules(&self) -> FindRules {
+        let routing = self.routing.clone();
+        Arc::new(move |request| steps::choose_route(&routing, Sender::Client, request))
+    }
+
+    /// Creates the function that responds to requests. `router` has the gateway's own routes. Each of
+    /// its handlers must call [`record_route`], which sets the route for logs and metrics.
     ///
     /// Also starts to run jobs, which use the same routes.
     pub(crate) fn handler(&self, router: Router) -> RequestHandler {
@@ -124,74 +126,17 @@ impl LiveFeatures {
         // If a response is stored for the key, the handler does not run, and cannot record its
         // route.
         let with_keys = with_keys.route_layer(MapRequestLayer::new(record_route));
-        self.jobs
-            .start(&self.app, with_keys.clone(), self.policies.clone());
 
-        let state = Arc::new(ServiceState {
+        let steps = Arc::new(Steps {
+            routing: self.routing.clone(),
             policies: self.policies.clone(),
             jobs: self.jobs.clone(),
             router,
             router_with_keys: with_keys,
         });
-
-        // One function applies the policies and the configured routes. A layer of `router` would
-        // run only after a route was matched, and each layer clones all layers below it for every
-        // request.
-        Arc::new(move |request| respond(&state, request))
+        self.jobs.start(&self.app, steps.clone());
+        steps.into_handler()
     }
-}
-
-/// The state of [`respond`].
-struct ServiceState {
-    policies: Policies,
-    jobs: Jobs,
-    /// The gateway's own routes.
-    router: Router,
-    /// The same routes, for requests with an idempotency key.
-    router_with_keys: Router,
-}
-
-impl ServiceState {
-    /// Responds to a request that its policies have admitted.
-    fn route(&self, request: Request) -> BoxFuture<'static, Response> {
-        let router = match contains(request.headers(), &IDEMPOTENCY_KEY) {
-            true => &self.router_with_keys,
-            false => &self.router,
-        };
-        routing::respond(request, router)
-    }
-}
-
-/// Responds to a request if its policies allow that. Each case has a future of its own, so that a
-/// request pays only for the steps that it needs.
-fn respond(state: &Arc<ServiceState>, mut request: Request) -> BoxFuture<'static, Response> {
-    if contains(request.headers(), &jobs::PREFER)
-        && state.policies.permits_job(&request)
-        && state.jobs.accepts(&request)
-    {
-        let state = state.clone();
-        return Box::pin(async move {
-            let accept = |request| state.jobs.accept(request);
-            state.policies.accept_job(request, accept).await
-        });
-    }
-    if state.policies.admits_everything() {
-        return state.route(request);
-    }
-
-    let state = state.clone();
-    boxed(|| async move {
-        let (policies, handler) = (&state.policies, |request| state.route(request));
-        let policy = policies.find(&request);
-        let further = policies.find_further(&request, &policy);
-        match further.as_ref().is_ok_and(Vec::is_empty) {
-            true => policies.protect(policy, &mut request, handler).await,
-            false => {
-                let response = policies.protect_with_further(policy, further, request, handler);
-                response.await
-            }
-        }
-    })
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use axum::http::Request;
 use catena_app::{AuthSource, auth::AuthSettings, module::Offer};
 use catena_ctl::AUTH_VARIABLE;
 use catena_gateway::{
-    GatewayModule, MIDDLEWARE, annotated_routes, explain_access,
+    GatewayModule, STEPS, annotated_routes, explain_access,
     routes::{Group, TABLE, matches},
     routing::{RouteRow, RoutingSettings},
 };
@@ -70,8 +70,8 @@ fn print_all(routes: &RoutingSettings, unused: &[&str]) {
     let mut rows = configured(routes.rows());
     rows.extend(built_in(unused));
     crate::print(table(&with_titles(rows)).trim_end());
-    crate::print("\nMiddleware, outermost first:");
-    let order = MIDDLEWARE.map(|(scope, steps)| [format!("  {scope}"), steps.join(", ")]);
+    crate::print("\nSteps of a request, in their order:");
+    let order = STEPS.map(|(step, effect)| [format!("  {step}"), effect.to_owned()]);
     crate::print(table(&order).trim_end());
 }
 

@@ -1,9 +1,8 @@
 //! [`Executor`]: runs the request of a job.
 
-use std::time::{Duration, Instant};
+use std::{sync::Arc, time::Duration};
 
 use axum::{
-    Router,
     body::Body,
     response::{IntoResponse, Response},
 };
@@ -12,20 +11,15 @@ use catena_app::{
     auth::{AUTH_NOT_READY, Authenticator, SavedIdentity, TOKEN_MISSING},
 };
 use catena_middleware::{
-    Deadline, RequestContext,
+    RequestContext,
     error::{Error, Result, reasons},
     recover,
 };
 use http::{HeaderValue, Request};
 use tokio::time::{sleep, timeout};
-use tower::ServiceExt;
 
 use super::{request::JobRequest, response::JobResponse};
-use crate::{
-    idempotency::JobLease,
-    policies::Policies,
-    routing::{self, Routing},
-};
+use crate::idempotency::JobLease;
 
 /// How long a job can run, including the time in which it waits because of overload.
 const RUN_TIMEOUT: Duration = Duration::from_secs(10 * 60);
@@ -33,13 +27,16 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// The pause between two attempts to restore the identity of a creator.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// The steps of the gateway that a stored request still has to pass.
+#[tonic::async_trait]
+pub(crate) trait JobHandler: Send + Sync {
+    async fn run_job(&self, request: Request<Body>, has_configured_route: bool)
+    -> Result<Response>;
+}
+
 /// Runs the requests of jobs.
 pub(super) struct Executor {
-    /// The gateway's own routes, with idempotency keys.
-    pub(super) router: Router,
-    /// The configured routes.
-    pub(super) routing: Routing,
-    pub(super) policies: Policies,
+    pub(super) handler: Arc<dyn JobHandler>,
     pub(super) authenticator: Option<Authenticator>,
     pub(super) tracer: catena_telemetry::trace::Tracer,
 }
@@ -113,30 +110,8 @@ impl Executor {
                 context.set_authorization(authorization);
             }
         }
-        let handler = |request| self.handle(job, request);
-        let response = self.policies.run_job(request, handler).await?;
-        Ok(JobResponse::read(response).await)
-    }
-
-    /// Calls the handler of the gateway, or the service of a configured route.
-    async fn handle(&self, job: &JobRequest, mut request: Request<Body>) -> Result<Response> {
-        let router = self.router.clone();
-        if !job.has_configured_route() {
-            let Ok(response) = router.oneshot(request).await;
-            return Ok(response);
-        }
-
-        // The routes can have changed since the job was accepted.
-        let rules = self.routing.find(&mut request)?;
-        let rules = rules.ok_or_else(|| Error::of(&reasons::ROUTE_NOT_FOUND))?;
-        let response = routing::respond(request, &router);
-
-        // For other requests, the middleware enforces the time limit of the route.
-        let limit = rules.timeout;
-        match limit.and_then(|limit| Deadline::after(Instant::now(), limit)) {
-            Some(deadline) => deadline.enforce(response).await,
-            None => Ok(response.await),
-        }
+        let response = self.handler.run_job(request, job.has_configured_route());
+        Ok(JobResponse::read(response.await?).await)
     }
 }
 

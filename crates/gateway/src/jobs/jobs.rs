@@ -24,14 +24,14 @@ use http::{HeaderValue, Method, Request, header};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    executor::Executor,
+    executor::{Executor, JobHandler},
     prefer::{RESPOND_ASYNC, prefers_async},
     request::{JobRequest, can_store},
     runner::Runner,
     status::{JobStatus, read_job},
     store::{JobStore, job_name},
 };
-use crate::{policies::Policies, routes::READ_JOB, routing::Routing};
+use crate::{routes::READ_JOB, routing::Routing};
 
 /// The largest request body. The store accepts requests of up to 1.5 MiB.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -102,12 +102,9 @@ impl Jobs {
     }
 
     /// Runs the jobs of the namespace, together with the other gateways, from [`enable`](Self::enable) until the gateway closes.
-    /// `router` has the gateway's own routes, with idempotency keys.
-    pub(crate) fn start(&self, app: &App, router: Router, policies: Policies) {
+    pub(crate) fn start(&self, app: &App, handler: Arc<dyn JobHandler>) {
         let executor = Executor {
-            router,
-            routing: self.0.routing.clone(),
-            policies,
+            handler,
             authenticator: self.0.authenticator.clone(),
             tracer: app.tracer("gateway"),
         };

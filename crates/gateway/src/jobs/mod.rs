@@ -32,6 +32,6 @@ mod runner;
 mod status;
 mod store;
 
+pub(crate) use executor::JobHandler;
 pub(crate) use jobs::Jobs;
-pub(crate) use prefer::PREFER;
 pub(crate) use status::JOB_NOT_FOUND;

@@ -3,7 +3,7 @@
 use http::{HeaderMap, HeaderName};
 
 /// The name of the header.
-pub(crate) const PREFER: HeaderName = HeaderName::from_static("prefer");
+const PREFER: HeaderName = HeaderName::from_static("prefer");
 
 /// The preference for a response before the request has run.
 pub(super) const RESPOND_ASYNC: &str = "respond-async";

@@ -15,6 +15,8 @@ pub(crate) struct Admission {
     pub(super) _worker: Option<Worker>,
     /// Counts the request as in progress, if load shedding is on.
     pub(super) in_flight: Option<InFlight>,
+    /// The admissions by the policies of other spellings of the request.
+    pub(super) further: Vec<Self>,
 }
 
 impl Admission {
@@ -35,7 +37,7 @@ impl Admission {
 
     /// Runs a handler, and releases the resources when it has returned the response. The body of
     /// the response may still have to be sent.
-    pub(super) async fn run<F: Future>(self, handler: F) -> F::Output {
+    pub(crate) async fn run<F: Future>(self, handler: F) -> F::Output {
         // Pinned in place, because each future that takes another by value stores it twice.
         let handler = pin!(handler);
         let handler = async {

@@ -1,28 +1,26 @@
 //! [`Policies`]: the middleware.
 
-use std::{future::ready, mem, pin::pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use axum::{body::Body, response::IntoResponse};
+use axum::body::Body;
 use catena_app::App;
 use catena_middleware::{
     Result,
     admit::target::normalize,
     long_requests::RELEASE_ADMISSION,
     path::{PathPattern, PathRules, Spelling, host},
-    protocol::Protocol,
 };
 use catena_redis::Redis;
 use catena_util::task::spawn;
-use futures_util::future::BoxFuture;
-use http::{Request, Response};
+use http::Request;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     Admission,
-    limits::{Exchange, RedisLimiter, SharedLimits},
+    limits::{Exchange, Quota, RedisLimiter, SharedLimits},
     metrics::PolicyMetrics,
     policy::{Policy, RateLimited},
     settings::{PathPolicy, PolicySettings},
@@ -34,8 +32,6 @@ const OTHERS: &str = "other paths";
 
 /// The pause of a job that was refused because of overload.
 const JOB_PAUSE: Duration = Duration::from_secs(1);
-
-type BoxedHandler<'a> = Box<dyn FnOnce(Request<Body>) -> BoxFuture<'a, Response<Body>> + Send + 'a>;
 
 /// Overload protection. Clones share its state.
 #[derive(Clone)]
@@ -119,160 +115,120 @@ impl Policies {
         };
     }
 
-    /// Whether there are no policies, and load shedding is off.
-    pub(crate) fn admits_everything(&self) -> bool {
-        !self.0.shedder.is_on() && self.0.table.load().is_empty()
+    /// The policies for a request; `None` if there are no policies, and load shedding is off. Fails if
+    /// services could read the request in too many ways.
+    pub(crate) fn find(&self, request: &Request<Body>) -> Result<Option<RequestPolicies<'_>>> {
+        let table = self.0.table.load();
+        if table.is_empty() && !self.0.shedder.is_on() {
+            return Ok(None);
+        }
+
+        let mut found = RequestPolicies {
+            own: self.own_policy(&table, request),
+            further: Vec::new(),
+            shedder: &self.0.shedder,
+        };
+        if table.is_empty() {
+            return Ok(Some(found));
+        }
+
+        let rank = |policy: &Arc<Policy>| host_rank(policy, request);
+        for spelling in Spelling::others(request, table.has_capitals())? {
+            for policy in table.find_ranked(&spelling, rank) {
+                if !found.all().any(|known| Arc::ptr_eq(known, policy)) {
+                    found.further.push(policy.clone());
+                }
+            }
+        }
+        Ok(Some(found))
     }
 
-    /// The policy for a request.
-    pub(crate) fn find(&self, request: &Request<Body>) -> Arc<Policy> {
-        let table = self.0.table.load();
-        let found = table
-            .find_ranked(&Spelling::of(request), |policy| host_rank(policy, request))
-            .next();
+    fn own_policy<B>(&self, table: &PathRules<Arc<Policy>>, request: &Request<B>) -> Arc<Policy> {
+        let rank = |policy: &Arc<Policy>| host_rank(policy, request);
+        let found = table.find_ranked(&Spelling::of(request), rank).next();
         found.unwrap_or(&self.0.others).clone()
     }
 
-    /// The policies that apply in addition to `policy`, because a service may read the request in
-    /// another way. Fails if there are too many such ways.
-    pub(crate) fn find_further(
-        &self,
-        request: &Request<Body>,
-        policy: &Arc<Policy>,
-    ) -> Result<Vec<Arc<Policy>>> {
-        let table = self.0.table.load();
-        let mut further: Vec<Arc<Policy>> = Vec::new();
-        if table.is_empty() {
-            return Ok(further);
-        }
-        let spellings = Spelling::others(request, table.has_capitals())?;
-        let rank = |policy: &Arc<Policy>| host_rank(policy, request);
-        for found in spellings
-            .iter()
-            .flat_map(|other| table.find_ranked(other, rank))
-        {
-            let is_same = |known: &Arc<Policy>| Arc::ptr_eq(known, found);
-            if !is_same(policy) && !further.iter().any(is_same) {
-                further.push(found.clone());
-            }
-        }
-        Ok(further)
-    }
-
-    /// Runs the handler of a request, if `policy` and the result of
-    /// [`find_further`](Self::find_further) allow that. The future is boxed, so that those of all other
-    /// requests stay small.
-    pub(crate) fn protect_with_further<'a, F>(
+    /// Waits until a job may run, however long the gateway is overloaded.
+    pub(crate) fn wait_for_admission<'a>(
         &'a self,
-        policy: Arc<Policy>,
-        further: Result<Vec<Arc<Policy>>>,
-        request: Request<Body>,
-        handler: impl FnOnce(Request<Body>) -> F + Send + 'a,
-    ) -> BoxFuture<'a, Response<Body>>
-    where
-        F: Future<Output = Response<Body>> + Send + 'a,
-    {
-        let further = match further {
-            Ok(further) => further,
-            Err(error) => return Box::pin(ready(Protocol::of(&request).error_response(error))),
-        };
-        let mut handler: BoxedHandler<'a> = Box::new(|request| Box::pin(handler(request)));
-        for policy in further.into_iter().chain([policy]) {
-            handler = Box::new(move |mut request| {
-                Box::pin(async move { self.protect(policy, &mut request, handler).await })
-            });
-        }
-        handler(request)
-    }
+        request: &Request<Body>,
+    ) -> impl Future<Output = Admission> + use<'a> {
+        // A body cannot be shared between threads, and the policy does not depend on it.
+        let mut head = Request::new(());
+        *head.method_mut() = request.method().clone();
+        *head.uri_mut() = request.uri().clone();
+        *head.headers_mut() = request.headers().clone();
 
-    /// Runs the handler of a request, if its policy allows that.
-    pub(crate) async fn protect<F>(
-        &self,
-        policy: Arc<Policy>,
-        request: &mut Request<Body>,
-        handler: impl FnOnce(Request<Body>) -> F,
-    ) -> Response<Body>
-    where
-        F: Future<Output = Response<Body>>,
-    {
-        let protocol = Protocol::of(request);
-        let counted = match policy.count_in_redis(request) {
-            Some(future) => future.await,
-            None => policy.count(request),
-        };
-        let (result, quota) = match counted {
-            Ok(quota) => (policy.admit(&self.0.shedder).await, quota),
-            Err(RateLimited { error, quota }) => (Err(error), Some(quota)),
-        };
-
-        let mut response = match result {
-            Ok(admission) => {
-                let handler = pin!(handler(mem::take(request)));
-                admission.run(handler).await
+        async move {
+            loop {
+                // The settings can change while the job waits.
+                let policy = self.own_policy(&self.0.table.load(), &head);
+                if let Ok(admission) = policy.wait_for_admission(&self.0.shedder).await {
+                    return admission;
+                }
+                sleep(JOB_PAUSE).await;
             }
-            Err(error) => protocol.error_response(error),
-        };
-        if let Some(quota) = quota {
-            quota.write(response.headers_mut());
         }
-        response
-    }
-
-    /// Whether a request can run as a job. It cannot if another spelling makes a second policy apply,
-    /// because a job is checked against only one policy.
-    pub(crate) fn permits_job(&self, request: &Request<Body>) -> bool {
-        let policy = self.find(request);
-        let further = || self.find_further(request, &policy);
-        policy.permits_jobs() && further().is_ok_and(|further| further.is_empty())
-    }
-
-    /// Accepts a request as a job, if it is within the rate limits. It needs no worker yet.
-    pub(crate) async fn accept_job<F>(
-        &self,
-        request: Request<Body>,
-        accept: impl FnOnce(Request<Body>) -> F,
-    ) -> Response<Body>
-    where
-        F: Future<Output = Response<Body>>,
-    {
-        let policy = self.find(&request);
-        let counted = match policy.count_in_redis(&request) {
-            Some(future) => future.await,
-            None => policy.count(&request),
-        };
-        let (mut response, quota) = match counted {
-            Ok(quota) => (accept(request).await, quota),
-            Err(RateLimited { error, quota }) => (error.into_response(), Some(quota)),
-        };
-        if let Some(quota) = quota {
-            quota.write(response.headers_mut());
-        }
-        response
-    }
-
-    /// Runs the handler of a job. If the gateway is overloaded, the job waits. It was counted for
-    /// the rate limits when it was accepted.
-    pub(crate) async fn run_job<F>(
-        &self,
-        request: Request<Body>,
-        handler: impl FnOnce(Request<Body>) -> F,
-    ) -> F::Output
-    where
-        F: Future,
-    {
-        let admission = loop {
-            // The settings can change while the job waits.
-            let policy = self.find(&request);
-            if let Ok(admission) = policy.wait_for_admission(&self.0.shedder).await {
-                break admission;
-            }
-            sleep(JOB_PAUSE).await;
-        };
-        admission.run(handler(request)).await
     }
 }
 
-fn host_rank(policy: &Policy, request: &Request<Body>) -> Option<usize> {
+/// The policies that apply to one request.
+pub(crate) struct RequestPolicies<'a> {
+    own: Arc<Policy>,
+    /// The policies of the other ways in which a service may read the request.
+    further: Vec<Arc<Policy>>,
+    shedder: &'a Arc<LoadShedder>,
+}
+
+impl RequestPolicies<'_> {
+    fn all(&self) -> impl Iterator<Item = &Arc<Policy>> {
+        std::iter::once(&self.own).chain(&self.further)
+    }
+
+    /// Counts the request. `quota` gets what is left of the limits, also if the request is refused.
+    #[allow(
+        clippy::needless_pass_by_ref_mut,
+        reason = "a shared body would make the future not Send"
+    )]
+    pub(crate) async fn limit_rate(
+        &self,
+        request: &mut Request<Body>,
+        quota: &mut Option<Quota>,
+    ) -> Result<()> {
+        for policy in self.all() {
+            let counted = match policy.count_in_redis(request) {
+                Some(future) => future.await,
+                None => policy.count(request),
+            };
+            match counted {
+                Ok(left) => *quota = quota.or(left),
+                Err(RateLimited { error, quota: left }) => {
+                    *quota = Some(left);
+                    return Err(error);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the request can run as a job. It cannot if a second policy applies, because a job is
+    /// checked against only one.
+    pub(crate) fn permit_jobs(&self) -> bool {
+        self.own.permits_jobs() && self.further.is_empty()
+    }
+
+    /// Waits until the request may run.
+    pub(crate) async fn admit(&self) -> Result<Admission> {
+        let mut admission = self.own.admit(self.shedder).await?;
+        for policy in &self.further {
+            admission.further.push(policy.admit(self.shedder).await?);
+        }
+        Ok(admission)
+    }
+}
+
+fn host_rank<B>(policy: &Policy, request: &Request<B>) -> Option<usize> {
     match policy.hosts.is_empty() {
         true => Some(0),
         false => policy.hosts.rank(&host(request)?),

@@ -20,6 +20,7 @@ mod settings;
 mod shedding;
 
 pub(crate) use admission::Admission;
+pub(crate) use limits::Quota;
 pub use middleware::Policies;
 pub(crate) use policy::RATE_LIMITED;
 pub(crate) use settings::LimitBy;

@@ -154,6 +154,7 @@ impl Policy {
         Ok(Admission {
             _worker: worker,
             in_flight: shedder.begin(self.is_critical),
+            further: Vec::new(),
         })
     }
 

@@ -31,7 +31,8 @@
 //! | module | contents |
 //! |---|---|
 //! | `settings` | the settings above |
-//! | `table` | finds the route for a request |
+//! | `decision` | decides which route gets a request, and whether it is refused |
+//! | `table` | finds the routes that match a request |
 //! | `own_endpoints` | keeps broad routes from taking over logins and configuration |
 //! | `forward` | passes requests on to services |
 //! | `files`, `reply` | serve folders, redirects and fixed responses |
@@ -40,12 +41,13 @@
 //! | `single_writer` | lets one region at a time serve a route |
 //! | `region_check` | checks the gateway's region, and the services of such routes |
 //!
-//! The middleware finds the route of a request first, because limits and checks depend on it
-//! ([`RouteRules`](catena_middleware::chain::RouteRules)). Requests that match no configured route
-//! go to an annotated route of a built-in service, or else to the gateway's own router.
+//! Requests that match no configured route go to an annotated route of a built-in service, or else to
+//! the gateway's own router. `steps.rs` has the order of all steps.
 
+mod decision;
 mod files;
 mod forward;
+mod found_route;
 mod options;
 mod own_endpoints;
 mod preflight;
@@ -62,11 +64,13 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use decision::Sender;
 pub(crate) use files::read_page;
+pub(crate) use found_route::FoundRoute;
 pub(crate) use options::RouteOptions;
 pub(crate) use reply::permanent_redirect;
+pub(crate) use router::RESERVED_PATHS;
 pub use router::Routing;
-pub(crate) use router::{RESERVED_PATHS, respond};
 pub use row::RouteRow;
 pub(crate) use settings::{EXTERNAL, networks};
 pub use settings::{RouteSettings, RoutingSettings};

@@ -18,7 +18,7 @@ use catena_middleware::{
 };
 use http::Request;
 
-use super::{RouteSettings, RoutingSettings, router::Sender, settings::Target};
+use super::{RouteSettings, RoutingSettings, decision::Sender, settings::Target};
 
 static ADDRESS_NOT_ALLOWED: Reason = Reason::new(
     403,

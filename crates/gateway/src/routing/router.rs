@@ -1,15 +1,13 @@
-//! [`Routing`]: handles the requests for configured routes, before those for the gateway's own
-//! routes.
+//! [`Routing`]: the configured routes of a running gateway, with the clients of their upstreams.
 
 use std::{
     collections::HashMap,
-    path::PathBuf,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use arc_swap::ArcSwap;
-use axum::{Router, body::Body, response::IntoResponse};
+use arc_swap::{ArcSwap, Guard};
+use axum::body::Body;
 use catena_acme::Acme;
 use catena_app::{
     App, StartError,
@@ -19,32 +17,24 @@ use catena_app::{
 use catena_middleware::{
     RequestContext,
     admit::content,
-    chain::{FindRules, RouteRules},
+    chain::RouteRules,
     compression::Compression,
     error::{Error, Result, reasons},
-    future::boxed,
-    path::{HostPatterns, for_host},
     protocol::Protocol,
 };
 use catena_registry::ServiceName;
 use catena_transcode::{AnnotatedMatch, AnnotatedRoutes, Transcoder};
-use futures_util::{FutureExt, future::BoxFuture};
-use http::{Method, Request, Response, Uri, uri::PathAndQuery};
-use tower::ServiceExt;
+use http::{Request, Uri, uri::PathAndQuery};
 
 use super::{
-    RouteOptions, RouteSettings, RoutingSettings, SingleWriter, files,
+    RouteOptions, RoutingSettings, SingleWriter,
+    decision::{Choice, Decider, Decision, GatewayFacts, Sender},
     forward::{Route, UpstreamClient},
+    found_route::{Found, FoundRoute},
     options::Shared,
-    own_endpoints::is_own_path,
-    preflight,
     region_check::RegionCheck,
-    reply,
-    restrictions::Restrictions,
     settings::Address,
-    site::Site,
-    start_page::{self, StartPage},
-    table::RouteTable,
+    start_page::StartPage,
 };
 use crate::{https::Challenge, routes::Group, web::SiteSettings};
 
@@ -70,14 +60,8 @@ pub struct Routing {
 
 /// The routes of one version of the settings. Requests in progress keep theirs.
 #[derive(Default)]
-struct Routes {
-    table: RouteTable,
-    restrictions: Restrictions,
-    sites: Vec<(HostPatterns, Arc<Site>)>,
-    /// The routes that serve files.
-    folder_routes: Vec<Arc<RouteSettings>>,
-    /// The value of `--gateway-folders`.
-    allowed_folders: Vec<PathBuf>,
+pub(crate) struct Routes {
+    decider: Decider,
     request_timeout: Option<Duration>,
     /// In the order of the settings.
     routes: Vec<Arc<Route>>,
@@ -85,23 +69,19 @@ struct Routes {
     upstreams: HashMap<Address, Arc<UpstreamClient>>,
 }
 
-/// The extension of requests that have a configured or an annotated route.
-#[derive(Clone)]
-enum FoundRoute {
-    Configured(Arc<Route>),
-    SingleWriter(Arc<Route>, SingleWriter),
-    Annotated(AnnotatedMatch, Transcoder),
-    /// Configured routes have the path, but only for these methods.
-    OtherMethods(Vec<Method>),
-    Challenge(Box<Challenge>),
-    StartPage(String),
-}
-
-/// The address of a job was checked when the job was accepted, and jobs have their own timeout.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Sender {
-    Client,
-    Job,
+impl Routes {
+    /// Names the route in the log line and the metrics of the current request.
+    pub(crate) fn record(&self, choice: &Choice<'_>) {
+        if let Choice::Route(index) = choice
+            && let Some(context) = RequestContext::current()
+        {
+            let route = &self.routes[*index];
+            context.set_route(route.label());
+            if let Some(request) = context.gateway() {
+                request.set_route(route.settings.clone());
+            }
+        }
+    }
 }
 
 impl Routing {
@@ -185,35 +165,12 @@ impl Routing {
             });
         let routes = routes.collect();
 
-        let folders = &shared.options.folders;
-        let sites = sites.iter().map(|settings| {
-            let site = Site {
-                settings: settings.clone(),
-                folders: folders.clone(),
-            };
-            (settings.hosts.clone(), Arc::new(site))
-        });
-        let folder_routes = settings
-            .routes
-            .iter()
-            .filter(|route| route.folder().is_some());
-
         self.routes.store(Arc::new(Routes {
-            table: RouteTable::new(&settings.routes),
-            restrictions: Restrictions::new(&settings.routes),
-            sites: sites.collect(),
-            folder_routes: folder_routes.cloned().collect(),
-            allowed_folders: folders.clone(),
+            decider: Decider::new(settings, sites, &shared.options.folders),
             request_timeout: shared.options.request_timeout,
             routes,
             upstreams,
         }));
-    }
-
-    /// Returns the function with which the middleware finds the route of a request, and its rules.
-    pub(crate) fn find_rules(&self) -> FindRules {
-        let routing = self.clone();
-        Arc::new(move |request: &mut Request<Body>| routing.find_for(Sender::Client, request))
     }
 
     /// Whether a configured route applies to `GET path`, for a client that sends the headers of
@@ -224,115 +181,91 @@ impl Routing {
         let mut get = Request::new(());
         *get.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
         *get.headers_mut() = request.headers().clone();
-        self.routes.load().table.find(&get).is_some()
+        self.routes.load().decider.table.find(&get).is_some()
     }
 
-    /// Finds the route of a job's request.
-    pub(crate) fn find(&self, request: &mut Request<Body>) -> Result<Option<RouteRules>> {
-        self.find_for(Sender::Job, request)
+    /// The routes for the next request.
+    pub(crate) fn current(&self) -> Guard<Arc<Routes>> {
+        self.routes.load()
     }
 
-    /// Finds the route of a request, for [`respond`]. Returns its rules, or `None` if neither a
-    /// configured nor an annotated route matches.
-    fn find_for(&self, sender: Sender, request: &mut Request<Body>) -> Result<Option<RouteRules>> {
-        if RESERVED_PATHS.contains(&request.uri().path()) {
-            return Ok(None);
-        }
-
-        if let Some(rules) = self.find_challenge(request) {
-            return Ok(Some(rules));
-        }
-
-        let routes = self.routes.load();
-        let site = for_host(&routes.sites, request).filter(|_| sender == Sender::Client);
-        if let Some(site) = site {
-            site.offer_pages(request);
-        }
-
-        let found = routes
-            .table
-            .find(request)
-            .map(|index| &routes.routes[index]);
-        let Some(route) = found.filter(|route| !self.keeps(request, &route.settings)) else {
-            // Operators need the gateway's own paths to end the maintenance.
-            if let Some(site) = site
-                && !is_own_path(request.uri().path(), self.served())
-            {
-                site.check_open(request)?;
-            }
-
-            let timeout = routes.request_timeout.filter(|_| sender == Sender::Client);
-            return match Protocol::of(request) {
-                Protocol::Http => Ok(self
-                    .find_other_methods(&routes.table, request)
-                    .or_else(|| self.find_annotated(request, timeout))
-                    .or_else(|| self.find_start_page(request))),
-                // The gateway has no gRPC services of its own.
-                Protocol::Grpc => Err(Error::of(&reasons::UNIMPLEMENTED)),
+    /// Finds the route and the site of a request.
+    pub(crate) fn decide<'a>(
+        &self,
+        routes: &'a Routes,
+        sender: Sender,
+        request: &Request<Body>,
+    ) -> Decision<'a> {
+        let decide = |auth: Option<&AuthSettings>| {
+            let gateway = GatewayFacts {
+                served: self.served.get().map_or(&[], Vec::as_slice),
+                has_authentication: self.authenticator.is_some(),
+                auth,
             };
+            routes.decider.decide(gateway, sender, request)
         };
-
-        if let Some(method) = preflight::announced_method(request)
-            && let Some(index) = routes.table.find_as(&method, request)
-            && !preflight::may_answer(&route.settings, &routes.routes[index].settings)
-        {
-            return Ok(Some(answer_with_methods(
-                request,
-                &routes.routes[index].settings,
-                vec![method],
-            )));
+        match &self.authenticator {
+            Some(authenticator) => authenticator.with_settings(decide),
+            None => decide(None),
         }
+    }
 
-        if let Some(folder) = route.settings.folder()
-            && (self.authenticator.is_some() || !routes.restrictions.is_empty())
-            && let Some(file) = folder.locate(&route.settings, &routes.allowed_folders, request)
-        {
-            let aliases = files::aliases(&file, &route.settings, &routes.folder_routes, request);
-            request.extensions_mut().insert(aliases);
-        }
-
-        // A refusal is recorded for the route too.
-        let verdict = routes.restrictions.check(sender, &route.settings, request);
-        let route = match verdict {
-            Ok(Some(block)) => routes.routes[block].clone(),
-            Ok(None) | Err(_) => route.clone(),
-        };
-        if let Some(context) = RequestContext::current() {
-            context.set_route(route.label());
-            if let Some(request) = context.gateway() {
-                request.set_route(route.settings.clone());
+    /// Leaves a [`FoundRoute`] in a request, and what the middleware must know about that route. Returns
+    /// its rules, or `None` if neither a configured nor an annotated route matches.
+    pub(crate) fn prepare(
+        &self,
+        routes: &Routes,
+        decision: Decision<'_>,
+        request: &mut Request<Body>,
+    ) -> Result<Option<RouteRules>> {
+        match decision.choice {
+            Choice::Route(index) => {
+                let route = &routes.routes[index];
+                decision.check_fixed_error(&route.settings, request)?;
+                Ok(Some(self.prepare_configured(route.clone(), request)))
+            }
+            // The gateway has no gRPC services of its own.
+            _ if Protocol::of(request) == Protocol::Grpc => Err(Error::of(&reasons::UNIMPLEMENTED)),
+            Choice::Methods(route, methods) => {
+                // The answer gets the `response-headers` of this route.
+                RequestContext::at_gateway(|request| request.set_route(route.clone()));
+                leave(request, Found::OtherMethods(methods));
+                Ok(Some(RouteRules {
+                    is_forwarded: true,
+                    ..route.rules()
+                }))
+            }
+            Choice::BuiltIn => {
+                let timeout = routes.request_timeout;
+                let timeout = timeout.filter(|_| decision.sender != Sender::Job);
+                let annotated = self.find_annotated(request, timeout);
+                Ok(annotated.or_else(|| self.find_start_page(request)))
             }
         }
+    }
 
-        verdict?;
-        if let Some(site) = site {
-            site.admit(&route.settings, request)?;
-        }
+    fn prepare_configured(&self, route: Arc<Route>, request: &mut Request<Body>) -> RouteRules {
         route.keep_encoding_if_needed(request);
-
         route.settings.mark_token_use(request.extensions_mut());
         let rules = route.settings.rules();
         if !rules.is_forwarded {
             content::postpone(request);
         }
 
-        request
-            .extensions_mut()
-            .insert(match route.is_single_writer() {
-                true => FoundRoute::SingleWriter(route, self.single_writer.clone()),
-                false => FoundRoute::Configured(route),
-            });
-        Ok(Some(rules))
+        let found = if route.is_single_writer() {
+            Found::SingleWriter(route, self.single_writer.clone())
+        } else {
+            Found::Configured(route)
+        };
+        leave(request, found);
+        rules
     }
 
     /// No route and no access rule applies to the challenges of the gateway's own orders.
-    fn find_challenge(&self, request: &mut Request<Body>) -> Option<RouteRules> {
+    pub(crate) fn find_challenge(&self, request: &mut Request<Body>) -> Option<RouteRules> {
         let challenge =
             Challenge::of(self.acme.get(), request).filter(Challenge::is_for_own_host)?;
-        Some(answer_publicly(
-            request,
-            FoundRoute::Challenge(challenge.into()),
-        ))
+        Some(answer_publicly(request, Found::Challenge(challenge.into())))
     }
 
     /// A browser has no token, and the page has only links.
@@ -340,44 +273,8 @@ impl Routing {
         let text = self.start_page.get()?.text_for(request)?;
         Some(RouteRules {
             is_for_host: false,
-            ..answer_publicly(request, FoundRoute::StartPage(text))
+            ..answer_publicly(request, Found::StartPage(text))
         })
-    }
-
-    fn served(&self) -> &[Group] {
-        self.served.get().map_or(&[], Vec::as_slice)
-    }
-
-    /// Whether the gateway answers a request itself, although a route matches.
-    fn keeps(&self, request: &Request<Body>, route: &RouteSettings) -> bool {
-        let yields = |auth: Option<&AuthSettings>| route.yields(request, self.served(), auth);
-        match &self.authenticator {
-            Some(authenticator) => authenticator.with_settings(yields),
-            None => yields(None),
-        }
-    }
-
-    /// Keeps a request with a wrong method from reaching a built-in service with the same path.
-    fn find_other_methods(
-        &self,
-        table: &RouteTable,
-        request: &mut Request<Body>,
-    ) -> Option<RouteRules> {
-        let routes = table.other_methods(request);
-        let announced = preflight::announced_method(request).and_then(|method| {
-            routes
-                .iter()
-                .find(|route| route.conditions.methods.contains(&method))
-        });
-        let deciding = *announced.or(routes.first())?;
-        if is_own_path(request.uri().path(), self.served()) {
-            return None;
-        }
-
-        let methods = routes
-            .iter()
-            .flat_map(|route| route.conditions.methods.clone());
-        Some(answer_with_methods(request, deciding, methods.collect()))
     }
 
     fn find_annotated(
@@ -392,8 +289,7 @@ impl Routing {
 
         let is_stream = matches!(&found, AnnotatedMatch::Route(route)
             if route.method.is_server_streaming() || route.method.is_client_streaming());
-        let found = FoundRoute::Annotated(found, self.transcoder.clone());
-        request.extensions_mut().insert(found);
+        leave(request, Found::Annotated(found, self.transcoder.clone()));
         request.extensions_mut().insert(BuiltInRoute);
         content::postpone(request);
 
@@ -406,69 +302,18 @@ impl Routing {
     }
 }
 
-/// Lets the gateway answer with the allowed methods, and with the `response-headers` of a route.
-fn answer_with_methods(
-    request: &mut Request<Body>,
-    route: &Arc<RouteSettings>,
-    methods: Vec<Method>,
-) -> RouteRules {
-    RequestContext::at_gateway(|request| request.set_route(route.clone()));
-    request
-        .extensions_mut()
-        .insert(FoundRoute::OtherMethods(methods));
-    RouteRules {
-        is_forwarded: true,
-        ..route.rules()
-    }
+fn leave(request: &mut Request<Body>, found: Found) {
+    request.extensions_mut().insert(FoundRoute(found));
 }
 
 /// Lets the gateway answer a request itself, whatever the access rules say.
-fn answer_publicly(request: &mut Request<Body>, found: FoundRoute) -> RouteRules {
-    request.extensions_mut().insert(found);
+fn answer_publicly(request: &mut Request<Body>, found: Found) -> RouteRules {
+    leave(request, found);
     request.extensions_mut().insert(PublicChallenge);
     RouteRules {
         timeout: None,
         body_bytes_max: None,
         is_for_host: true,
         is_forwarded: false,
-    }
-}
-
-/// Responds to a request by the route that [`Routing::find`] has found, or else by `router`.
-pub(crate) fn respond(
-    mut request: Request<Body>,
-    router: &Router,
-) -> BoxFuture<'static, Response<Body>> {
-    let Some(found) = request.extensions_mut().remove::<FoundRoute>() else {
-        let response = router.clone().oneshot(request);
-        return Box::pin(response.map(|Ok(response)| response));
-    };
-
-    let protocol = Protocol::of(&request);
-    let error_response = move |error| protocol.error_response(error);
-    match found {
-        FoundRoute::OtherMethods(allowed) => Box::pin(std::future::ready(reply::other_methods(
-            request.method(),
-            &allowed,
-        ))),
-        FoundRoute::StartPage(text) => Box::pin(std::future::ready(start_page::response(text))),
-        FoundRoute::Challenge(challenge) => boxed(|| async move {
-            let answer = challenge.answer().await;
-            answer
-                .ok_or_else(|| Error::of(&reasons::NOT_FOUND))
-                .into_response()
-        }),
-        FoundRoute::Configured(route) => boxed(|| async move {
-            let response = route.respond(&mut request, protocol).await;
-            response.unwrap_or_else(error_response)
-        }),
-        FoundRoute::SingleWriter(route, writer) => boxed(|| async move {
-            let response = writer.respond(&route, request, protocol).await;
-            response.unwrap_or_else(error_response)
-        }),
-        FoundRoute::Annotated(found, transcoder) => boxed(|| async move {
-            let response = transcoder.call_built_in(found, request).await;
-            response.unwrap_or_else(error_response)
-        }),
     }
 }

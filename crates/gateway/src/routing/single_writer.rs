@@ -39,7 +39,7 @@ use http::{HeaderName, HeaderValue, Request, Response, header};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    forward::{Route, UpstreamClient},
+    forward::{Route, UpstreamClient, VerifiedHeaders},
     settings::{Address, BaseUrl, Servers},
 };
 
@@ -115,11 +115,12 @@ impl SingleWriter {
     }
 
     /// Serves a request, forwards it to the writing region, or refuses it.
-    pub(super) async fn respond(
+    pub(super) async fn serve(
         &self,
         route: &Route,
-        mut request: Request<Body>,
+        request: &mut Request<Body>,
         protocol: Protocol,
+        verified: Option<&VerifiedHeaders>,
     ) -> Result<Response<Body>> {
         let headers = request.headers_mut();
         // A WebSocket would outlive the time limit.
@@ -129,12 +130,12 @@ impl SingleWriter {
         let timeout = route.settings.timeout.unwrap_or(TIMEOUT_MAX);
         match &*self.holder.load_full() {
             Holder::Local(until) if self.is_verified() && ends_in_time(Instant::now(), timeout, *until) => {
-                route.respond(&mut request, protocol).await
+                route.serve(request, protocol, verified).await
             }
             Holder::Remote(gateways, client) if !is_forwarded => {
                 headers.insert(FORWARDED, HeaderValue::from_static("1"));
                 let route = route.to_gateways(gateways, client);
-                let response = route.respond(&mut request, protocol).await;
+                let response = route.serve(request, protocol, verified).await;
                 response.map_err(|error| match error.is(&NO_INSTANCE) {
                     true => no_writer().with_source(error),
                     false => error,

@@ -44,9 +44,12 @@ impl Site {
         Ok(())
     }
 
-    /// Fails during maintenance, and if a page takes the place of a route's empty error.
-    pub(super) fn admit<B>(&self, route: &RouteSettings, request: &Request<B>) -> Result<()> {
-        self.check_open(request)?;
+    /// Fails if a page takes the place of a route's empty error.
+    pub(super) fn check_fixed_error<B>(
+        &self,
+        route: &RouteSettings,
+        request: &Request<B>,
+    ) -> Result<()> {
         if let Target::Reply(Reply::Text(status, body)) = &route.target
             && !status.is_success()
             && body.is_empty()

@@ -15,7 +15,8 @@
 //!
 //! A gateway has routes that change while it runs. The route of a request is found before *host*,
 //! because its [rules](RouteRules) can replace the settings of *host* and the steps after it. Gateways
-//! also accept gRPC-web, which is translated to gRPC before the first step.
+//! also accept gRPC-web, which is translated to gRPC before the first step. `gateway/src/steps.rs` has
+//! the order of all steps at a gateway.
 
 mod service;
 mod steps;

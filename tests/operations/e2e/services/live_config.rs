@@ -237,7 +237,7 @@ async fn routes_are_applied_and_listed(f: &Fixture<'_>) -> Result<()> {
     for part in [
         configured.as_str(),
         "GET * /users/{id} built in",
-        "gateway web,",
+        "maintenance refuses",
     ] {
         ensure!(all.contains(part), "{part}: {all}");
     }

@@ -107,11 +107,11 @@ impl Folder {
     }
 
     /// The path of the file that a request would get.
-    pub(in crate::routing) fn locate(
+    pub(in crate::routing) fn locate<B>(
         &self,
         route: &RouteSettings,
         allowed: &[PathBuf],
-        request: &Request,
+        request: &http::Request<B>,
     ) -> Option<PathBuf> {
         if !is_allowed(&self.path, allowed) {
             return None;

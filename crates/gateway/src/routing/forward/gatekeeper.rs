@@ -62,16 +62,19 @@ const OF_BODY: [HeaderName; 4] = [
 
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
+/// Replaces the client's values of the headers that `auth-request` sets.
+pub(crate) struct VerifiedHeaders(pub(super) HeaderChanges<HeaderValue>);
+
 /// What a request that may pass takes from the answer.
-pub(super) struct Pass {
-    pub(super) for_upstream: HeaderChanges<HeaderValue>,
+pub(crate) struct Pass {
+    pub(crate) for_upstream: VerifiedHeaders,
     /// For the client, whose session the service may have renewed.
-    pub(super) cookies: Vec<HeaderValue>,
+    pub(crate) cookies: Vec<HeaderValue>,
 }
 
 impl Pass {
     /// Changes the headers of the response for the client.
-    pub(super) fn finish(self, headers: &mut HeaderMap) {
+    pub(crate) fn finish(self, headers: &mut HeaderMap) {
         // The upstream has the last word, as in a logout.
         let own = Vec::from_iter(headers.get_all(header::SET_COOKIE).iter().cloned());
         headers.remove(header::SET_COOKIE);
@@ -103,15 +106,14 @@ fn forbid_shared_caches(headers: &mut HeaderMap) {
     headers.insert(header::CACHE_CONTROL, value);
 }
 
-#[derive(Clone)]
-pub(super) struct Gatekeeper {
+pub(crate) struct Gatekeeper {
     pub(super) settings: AuthRequest,
     pub(super) client: Arc<UpstreamClient>,
 }
 
 impl Gatekeeper {
     /// Breaks with the refusal for the client.
-    pub(super) async fn ask(
+    pub(crate) async fn ask(
         &self,
         mut question: Request,
         protocol: Protocol,
@@ -139,7 +141,10 @@ impl Gatekeeper {
         let mut refusal = match answer.status {
             status if status.is_success() => {
                 return Ok(ControlFlow::Continue(Pass {
-                    for_upstream: HeaderChanges::copying(&self.settings.headers, &answer.headers),
+                    for_upstream: VerifiedHeaders(HeaderChanges::copying(
+                        &self.settings.headers,
+                        &answer.headers,
+                    )),
                     cookies: answer
                         .headers
                         .get_all(header::SET_COOKIE)
@@ -182,7 +187,7 @@ impl Gatekeeper {
     }
 
     /// A `GET` with the headers of a request, except those about its body and its conditions.
-    pub(super) fn question(&self, request: &Request) -> Result<Request> {
+    pub(crate) fn question(&self, request: &Request) -> Result<Request> {
         let mut question = Request::new(Body::empty());
         *question.uri_mut() = self.settings.target.clone();
         for (name, value) in request.headers() {

@@ -22,5 +22,6 @@ mod route;
 mod upstream_client;
 mod websocket;
 
+pub(super) use gatekeeper::{Gatekeeper, VerifiedHeaders};
 pub(super) use route::Route;
 pub(super) use upstream_client::UpstreamClient;

@@ -1,6 +1,6 @@
 //! [`Route`]: responds to the requests of a route.
 
-use std::{mem, ops::ControlFlow, pin::pin, sync::Arc};
+use std::{mem, pin::pin, sync::Arc};
 
 use axum::body::Body;
 use catena_app::{ForwardedResponse, ResponseDeadline};
@@ -14,7 +14,6 @@ use catena_middleware::{
 };
 use catena_registry::ServiceName;
 use catena_transcode::GrpcMethod;
-use futures_util::future::Either;
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
 use http_body::Body as _;
 use tokio::time::Instant;
@@ -23,7 +22,7 @@ use super::{
     UpstreamClient, body,
     departure::Departure,
     destinations::Destinations,
-    gatekeeper::Gatekeeper,
+    gatekeeper::{Gatekeeper, VerifiedHeaders},
     headers,
     mirror::Mirror,
     path,
@@ -41,7 +40,7 @@ pub(in crate::routing) struct Route {
     label: Arc<str>,
     destinations: Destinations,
     mirror: Option<Mirror>,
-    gatekeeper: Option<Gatekeeper>,
+    pub(in crate::routing) gatekeeper: Option<Gatekeeper>,
     reserved_headers: Option<HeaderChanges<HeaderValue>>,
     shared: Arc<Shared>,
 }
@@ -87,15 +86,12 @@ impl Route {
         client: &Arc<UpstreamClient>,
     ) -> Self {
         let settings = Arc::new(self.settings.to_gateways(gateways.clone()));
-        Self {
-            gatekeeper: self.gatekeeper.clone(),
-            ..Self::new(
-                settings,
-                self.label(),
-                |_| client.clone(),
-                self.shared.clone(),
-            )
-        }
+        Self::new(
+            settings,
+            self.label(),
+            |_| client.clone(),
+            self.shared.clone(),
+        )
     }
 
     pub(in crate::routing) fn is_single_writer(&self) -> bool {
@@ -135,49 +131,11 @@ impl Route {
     /// limit of the route.
     ///
     /// Large futures are boxed, so that the future of a plain request stays small.
-    pub(in crate::routing) fn respond<'a>(
-        &'a self,
-        request: &'a mut Request<Body>,
-        protocol: Protocol,
-    ) -> impl Future<Output = Result<Response<Body>>> {
-        match &self.gatekeeper {
-            None => Either::Left(self.serve(request, protocol, None)),
-            Some(gatekeeper) => {
-                Either::Right(Box::pin(self.ask_and_serve(gatekeeper, request, protocol)))
-            }
-        }
-    }
-
-    async fn ask_and_serve(
-        &self,
-        gatekeeper: &Gatekeeper,
-        request: &mut Request<Body>,
-        protocol: Protocol,
-    ) -> Result<Response<Body>> {
-        let question = gatekeeper.question(request)?;
-        let pass = match gatekeeper.ask(question, protocol).await? {
-            ControlFlow::Continue(pass) => pass,
-            ControlFlow::Break(refusal) => return Ok(refusal),
-        };
-
-        let mut response = match self
-            .serve(request, protocol, Some(&pass.for_upstream))
-            .await
-        {
-            // A renewed session can have made the client's cookie invalid.
-            Err(error) if !pass.cookies.is_empty() => protocol.error_response(error),
-            served => served?,
-        };
-        pass.finish(response.headers_mut());
-        Ok(response)
-    }
-
-    /// `verified` replaces the client's values of the headers that `auth-request` sets.
-    async fn serve(
+    pub(in crate::routing) async fn serve(
         &self,
         request: &mut Request<Body>,
         protocol: Protocol,
-        verified: Option<&HeaderChanges<HeaderValue>>,
+        verified: Option<&VerifiedHeaders>,
     ) -> Result<Response<Body>> {
         // This comes first, because the verified token can set a header of the same name.
         if let Some(reserved) = &self.reserved_headers {
@@ -188,7 +146,11 @@ impl Route {
         let changes = settings.request_headers.as_ref();
         let changes = changes.map(|changes| changes.fill(&settings.path, request));
         let change_headers = |request: &mut Request<Body>| {
-            for changes in verified.into_iter().chain(&changes) {
+            for changes in verified
+                .map(|verified| &verified.0)
+                .into_iter()
+                .chain(&changes)
+            {
                 changes.apply_to_request(request.headers_mut());
             }
         };

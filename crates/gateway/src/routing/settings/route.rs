@@ -164,6 +164,8 @@ impl RouteSettings {
     pub(in crate::routing) fn to_gateways(&self, gateways: Servers) -> Self {
         Self {
             target: Target::Url(gateways),
+            // This gateway has asked already.
+            auth_request: AuthRequestSetting::Off,
             request_headers: None,
             mirror: None,
             rewrite: None,
