@@ -5,7 +5,9 @@ use std::{path::Path, sync::Arc};
 use axum::Router;
 use catena_api::{example::user_service_server::UserService, user::users_server::Users};
 use catena_app::{
-    Outbound, RunningService, Settings, StartError, balanced_transport,
+    Outbound, RunningService, Settings, StartError,
+    auth::AuthSettings,
+    balanced_transport,
     module::{
         Context, DocumentResult, Examples, Key, KeyPrefix, KnownNames, Lookup, Module,
         ModuleSettings, Names, Offer, PortFlag, Reader, Values,
@@ -124,7 +126,9 @@ impl Module for GatewayModule {
 
     #[inline]
     fn check_tables(&self, documents: &Reader<'_>) -> DocumentResult<()> {
-        cross_checks::advise(documents, &Self::read_tables(documents)?);
+        for (key, warning) in cross_checks::advice(&Self::read_tables(documents)?) {
+            documents.advise(&format!("{NAME}.{key}"), warning);
+        }
         Ok(())
     }
 
@@ -367,7 +371,8 @@ fn table_reader(
     obstacles: Arc<Obstacles>,
 ) -> impl Fn(&Reader<'_>) -> DocumentResult<LiveFeatureSettings> + use<> {
     let mut open_paths = Vec::new();
-    if context.app().authenticator().is_none() {
+    let authenticator = context.app().authenticator();
+    if authenticator.is_none() {
         open_paths.push("/v1/config/default/gateway/routes.yaml");
         open_paths.extend(
             context
@@ -387,6 +392,15 @@ fn table_reader(
             .filter_map(|path| tables.routes.fails_to_restrict(path))
         {
             documents.advise(&format!("{NAME}.routes.{index}.path"), OPEN_CONFIGURATION);
+        }
+
+        let compare =
+            |auth: Option<&AuthSettings>| Some(cross_checks::about_access_rules(&tables, auth?));
+        let about_access = authenticator
+            .as_ref()
+            .and_then(|it| it.with_settings(compare));
+        for (key, warning) in about_access.unwrap_or_default() {
+            documents.advise(&format!("{NAME}.{key}"), warning);
         }
         Ok(tables)
     }

@@ -5,7 +5,8 @@ use std::fmt;
 use catena_middleware::{
     admit::target::normalize,
     path::{
-        CheckedRules, HostPatterns, Methods, PathPattern, PathRules, RuleCheck, Scope, Spelling,
+        CheckedRules, HostPatterns, Inside, ListedRule, Methods, PathPattern, PathRules, Role,
+        RuleCheck, Scope, Spelling, find_gaps, repeated_hosts,
     },
 };
 use catena_util::de::{invalid, value};
@@ -87,6 +88,7 @@ impl AccessRules {
 
         let rule = Rule {
             position: None,
+            written_path: path.to_owned(),
             path: pattern,
             hosts: HostPatterns::default(),
             methods: Vec::new(),
@@ -159,42 +161,31 @@ impl AccessRules {
     ) -> impl Iterator<Item = &'a Rule> {
         let rank = move |rule: &Rule| rule.hosts.rank(host);
         let has_warnings = !self.warnings().is_empty();
-        let nearest = has_warnings.then(|| self.rules.find_ranked(spelling, rank));
+        let nearest = has_warnings.then(|| self.rules.find_ranked(spelling, host, rank));
         let unclear = nearest
             .into_iter()
             .flatten()
             .filter(|rule| !rule.is_understood());
         let if_understood = move |rule: &Rule| rank(rule).filter(|_| rule.is_understood());
-        unclear.chain(self.rules.find_ranked(spelling, if_understood))
+        unclear.chain(self.rules.find_ranked(spelling, host, if_understood))
     }
 
     /// The rules for a spelling of a request that have no exception for it. Their demands hold.
     pub(crate) fn find_overlapping(&self, spelling: &Spelling<'_>, host: &str) -> Vec<&Rule> {
         let rank = |rule: &Rule| rule.hosts.rank(host).filter(|_| rule.is_understood());
-        self.rules.find_overlapping(spelling, rank, rank)
+        self.rules.find_overlapping(spelling, host, rank, rank)
     }
 
-    /// The rules that overlap a different demand in part: keys below the list, and an explanation.
-    pub(crate) fn overlaps(&self) -> Vec<(usize, String)> {
-        let rules = &self.configured.rules;
-        let scopes = Vec::from_iter(rules.iter().map(Rule::scope));
+    /// The positions of the rules that probably cover less than they seem to, each with a warning.
+    pub(crate) fn gaps(&self) -> Vec<(usize, String)> {
+        let gaps = find_gaps(&Vec::from_iter(self.listed())).into_iter();
+        gaps.map(|(rule, warning)| (rule.position.unwrap_or_default(), warning))
+            .collect()
+    }
 
-        let mut found = Vec::new();
-        for strict in rules.iter().filter(|rule| rule.access != Access::Public) {
-            for rule in rules.iter().filter(|rule| rule.access != strict.access) {
-                if let Some(message) = strict.scope().lost_method(rule.scope(), &scopes) {
-                    found.push((rule.position.unwrap_or_default(), message));
-                }
-                if let Some(example) = strict.scope().overlap(rule.scope(), &scopes) {
-                    let message = format!(
-                        "{strict} also applies to requests such as {example}: to decide \
-                         otherwise, add a rule for exactly the path and host that both share"
-                    );
-                    found.push((rule.position.unwrap_or_default(), message));
-                }
-            }
-        }
-        found
+    /// The rules from the settings that apply.
+    pub(crate) fn listed(&self) -> impl Iterator<Item = &Rule> {
+        self.configured.rules.iter()
     }
 
     /// The rules for a request, except catch-alls such as `/{*rest}`.
@@ -250,6 +241,8 @@ impl AccessRules {
 pub(crate) struct Rule {
     /// The index in the settings; `None` for a default.
     position: Option<usize>,
+    written_path: String,
+    /// Without empty segments.
     pub(crate) path: PathPattern,
     hosts: HostPatterns,
     methods: Vec<Method>,
@@ -257,7 +250,9 @@ pub(crate) struct Rule {
     check: RuleCheck,
 }
 
-impl Rule {
+impl ListedRule for Rule {
+    const HOLDS_IN_OVERLAPS: bool = true;
+
     fn scope(&self) -> Scope<'_> {
         Scope {
             path: &self.path,
@@ -266,6 +261,35 @@ impl Rule {
         }
     }
 
+    fn written_path(&self) -> &str {
+        &self.written_path
+    }
+
+    fn name(&self) -> String {
+        format!("the rule auth.access.{}", self.position.unwrap_or_default())
+    }
+
+    fn role(&self) -> Role {
+        match self.access {
+            Access::Token { .. } => Role::Restricts,
+            Access::Public | Access::PublicPage => Role::Opens,
+        }
+    }
+
+    fn differs_from(&self, other: &Self) -> bool {
+        self.access != other.access
+    }
+
+    fn inside(&self, other: &Self) -> Inside {
+        if self.differs_from(other) {
+            Inside::NeedsMethod
+        } else {
+            Inside::Intended
+        }
+    }
+}
+
+impl Rule {
     pub(crate) fn is_understood(&self) -> bool {
         !self.check.has_warnings()
     }
@@ -273,14 +297,6 @@ impl Rule {
     /// Whether the rule can replace the protection of one of Catena's own endpoints.
     pub(crate) fn names_endpoint(&self) -> bool {
         self.is_understood() && !is_broad(&self.path)
-    }
-
-    /// Whether both rules name a host, for the same path and method.
-    fn repeats_host_of(&self, other: &Self) -> bool {
-        let is_shared = |method| other.methods.contains(method);
-        self.hosts.repeats(&other.hosts)
-            && (self.methods == other.methods || self.methods.iter().any(is_shared))
-            && self.path.shape() == other.path.shape()
     }
 }
 
@@ -369,6 +385,7 @@ impl Fields {
 
         Ok(Rule {
             position: None,
+            written_path: self.path,
             path,
             hosts: self.hosts,
             methods: methods.into_list(),
@@ -392,12 +409,11 @@ impl<'de> Deserialize<'de> for AccessRules {
         };
 
         let mut list = Vec::<Rule>::deserialize(from)?;
-        for position in 0..list.len() {
-            list[position].position = Some(position);
-            let mut earlier = list[..position].iter();
-            if let Some(first) = earlier.position(|rule| list[position].repeats_host_of(rule)) {
-                return Err(repetition((first, position)));
-            }
+        for (position, rule) in list.iter_mut().enumerate() {
+            rule.position = Some(position);
+        }
+        if let Some(positions) = repeated_hosts(list.iter().map(Rule::scope)).first() {
+            return Err(repetition(*positions));
         }
 
         let configured = CheckedRules::new(list, |rule| {
@@ -408,7 +424,7 @@ impl<'de> Deserialize<'de> for AccessRules {
 
         let mut rules = PathRules::default();
         for rule in &configured.rules {
-            rules.push(&rule.path, rule.methods.clone(), rule.clone());
+            rules.push(&rule.path, &rule.hosts, rule.methods.clone(), rule.clone());
         }
         Ok(Self {
             rules,

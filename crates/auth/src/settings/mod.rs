@@ -35,6 +35,7 @@ mod login;
 mod public;
 mod template;
 
+use catena_middleware::path::ListedRule;
 use catena_util::de::invalid;
 pub(crate) use issuer::{ClaimNames, Issuer};
 pub(crate) use login::LoginSettings;
@@ -129,12 +130,19 @@ impl AuthSettings {
         warnings.collect()
     }
 
-    /// The access rules that overlap a different demand in part: their keys, and an explanation.
+    /// The access rules that overlap a different demand in part, or probably cover less than they seem
+    /// to: their keys, and an explanation.
     pub fn overlaps(&self) -> Vec<(String, String)> {
-        let overlaps = self.access.overlaps().into_iter();
+        let overlaps = self.access.gaps().into_iter();
         overlaps
             .map(|(position, message)| (format!("access.{position}"), message))
             .collect()
+    }
+
+    /// The access rules, for comparisons with the routes.
+    #[doc(hidden)]
+    pub fn access_rules(&self) -> Vec<&impl ListedRule> {
+        self.access.listed().collect()
     }
 
     /// Whether clients can log in.

@@ -1,15 +1,14 @@
 //! [`Policies`]: the middleware.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use axum::body::Body;
 use catena_app::App;
 use catena_middleware::{
     Result,
-    admit::target::normalize,
     long_requests::RELEASE_ADMISSION,
-    path::{PathPattern, PathRules, Spelling, host},
+    path::{PathRules, Spelling, host},
 };
 use catena_redis::Redis;
 use catena_util::task::spawn;
@@ -66,10 +65,7 @@ impl Policies {
         RELEASE_ADMISSION.get_or_init(|| Admission::release_current);
         let metrics = PolicyMetrics::register(&app.metrics())
             .expect("a process has one gateway, which registers the metrics once");
-        let others = PathPolicy {
-            path: OTHERS.to_owned(),
-            ..PathPolicy::default()
-        };
+        let others = PathPolicy::unlimited(OTHERS);
         let shared_limits = SharedLimits::default();
         start_exchange(app, shared_limits.clone());
 
@@ -96,10 +92,10 @@ impl Policies {
         }
         self.0.shedder.set(settings.load_shedding);
 
+        let known = current.policies.iter();
+        let known = HashMap::<_, _>::from_iter(known.map(|policy| (policy.name(), &**policy)));
         let policies = settings.paths.iter().map(|path| {
-            let name = path.name();
-            let previous = current.policies.iter().find(|known| known.name() == name);
-            let previous = previous.map(Arc::as_ref);
+            let previous = known.get(path.label().as_str()).copied();
             let redis = self.0.redis.as_ref();
             Arc::new(Policy::new(path, previous, redis, &self.0.metrics))
         });
@@ -123,8 +119,9 @@ impl Policies {
             return Ok(None);
         }
 
+        let host = host(request).unwrap_or_default();
         let mut found = RequestPolicies {
-            own: self.own_policy(&table, request),
+            own: self.own_policy(&table, &Spelling::of(request), &host),
             further: Vec::new(),
             shedder: &self.0.shedder,
         };
@@ -132,9 +129,9 @@ impl Policies {
             return Ok(Some(found));
         }
 
-        let rank = |policy: &Arc<Policy>| host_rank(policy, request);
+        let rank = |policy: &Arc<Policy>| policy.hosts.rank(&host);
         for spelling in Spelling::others(request, table.has_capitals())? {
-            for policy in table.find_ranked(&spelling, rank) {
+            for policy in table.find_ranked(&spelling, &host, rank) {
                 if !found.all().any(|known| Arc::ptr_eq(known, policy)) {
                     found.further.push(policy.clone());
                 }
@@ -143,9 +140,14 @@ impl Policies {
         Ok(Some(found))
     }
 
-    fn own_policy<B>(&self, table: &PathRules<Arc<Policy>>, request: &Request<B>) -> Arc<Policy> {
-        let rank = |policy: &Arc<Policy>| host_rank(policy, request);
-        let found = table.find_ranked(&Spelling::of(request), rank).next();
+    fn own_policy(
+        &self,
+        table: &PathRules<Arc<Policy>>,
+        request: &Spelling<'_>,
+        host: &str,
+    ) -> Arc<Policy> {
+        let rank = |policy: &Arc<Policy>| policy.hosts.rank(host);
+        let found = table.find_ranked(request, host, rank).next();
         found.unwrap_or(&self.0.others).clone()
     }
 
@@ -154,16 +156,16 @@ impl Policies {
         &'a self,
         request: &Request<Body>,
     ) -> impl Future<Output = Admission> + use<'a> {
-        // A body cannot be shared between threads, and the policy does not depend on it.
-        let mut head = Request::new(());
-        *head.method_mut() = request.method().clone();
-        *head.uri_mut() = request.uri().clone();
-        *head.headers_mut() = request.headers().clone();
+        // The future must not borrow the request, whose body cannot be shared between threads.
+        let method = request.method().clone();
+        let path = request.uri().path().to_owned();
+        let host = host(request).unwrap_or_default();
 
         async move {
             loop {
                 // The settings can change while the job waits.
-                let policy = self.own_policy(&self.0.table.load(), &head);
+                let spelling = Spelling::new(&method, &path);
+                let policy = self.own_policy(&self.0.table.load(), &spelling, &host);
                 if let Ok(admission) = policy.wait_for_admission(&self.0.shedder).await {
                     return admission;
                 }
@@ -228,13 +230,6 @@ impl RequestPolicies<'_> {
     }
 }
 
-fn host_rank<B>(policy: &Policy, request: &Request<B>) -> Option<usize> {
-    match policy.hosts.is_empty() {
-        true => Some(0),
-        false => policy.hosts.rank(&host(request)?),
-    }
-}
-
 /// Exchanges the demand for shared limits with other gateways, until the gateway closes.
 fn start_exchange(app: &App, limits: SharedLimits) {
     let exchange = Exchange::new(app.kv(), app.namespace(), limits);
@@ -250,9 +245,12 @@ fn start_exchange(app: &App, limits: SharedLimits) {
 fn table(settings: &PolicySettings, policies: &[Arc<Policy>]) -> PathRules<Arc<Policy>> {
     let mut table = PathRules::default();
     for (path, policy) in settings.paths.iter().zip(policies) {
-        let pattern =
-            PathPattern::parse(&normalize(&path.path)).expect("the settings are validated");
-        table.push(&pattern, path.methods.clone(), policy.clone());
+        table.push(
+            &path.pattern,
+            &path.hosts,
+            path.methods.clone(),
+            policy.clone(),
+        );
     }
     table
 }

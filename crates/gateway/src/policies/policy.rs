@@ -63,7 +63,7 @@ impl Policy {
         redis: Option<&RedisLimiter>,
         metrics: &PolicyMetrics,
     ) -> Self {
-        let name = settings.name();
+        let name = settings.label();
         let limits = settings.limits.iter().map(|limit| {
             let known = previous.and_then(|previous| previous.limits.find(limit));
             known
@@ -190,12 +190,11 @@ mod tests {
     /// A policy with a single worker and no queue.
     fn policy(metrics: &PolicyMetrics) -> Policy {
         let settings = PathPolicy {
-            path: "/work".to_owned(),
             pool: Some(PoolSettings {
                 workers: 1,
                 queue: 0,
             }),
-            ..PathPolicy::default()
+            ..PathPolicy::unlimited("/work")
         };
         Policy::new(&settings, None, None, metrics)
     }

@@ -6,10 +6,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use catena_app::auth::AuthSettings;
-use catena_middleware::{
-    Result,
-    path::{HostPatterns, for_host},
-};
+use catena_middleware::{Result, path::HostMap};
 use http::{Method, Request};
 
 use super::{
@@ -24,9 +21,9 @@ pub(super) struct Decider {
     routes: Vec<Arc<RouteSettings>>,
     pub(super) table: RouteTable,
     restrictions: Restrictions,
-    sites: Vec<(HostPatterns, Arc<Site>)>,
+    sites: HostMap<Arc<Site>>,
     /// The routes that serve files.
-    folder_routes: Vec<Arc<RouteSettings>>,
+    folder_routes: HostMap<Arc<RouteSettings>>,
     /// The value of `--gateway-folders`.
     allowed_folders: Vec<PathBuf>,
 }
@@ -77,21 +74,27 @@ impl Decider {
         allowed_folders: &[PathBuf],
     ) -> Self {
         let routes = &settings.routes;
-        let sites = sites.iter().map(|settings| {
+
+        let mut sites_by_host = HostMap::default();
+        for settings in sites {
             let site = Site {
                 settings: settings.clone(),
                 folders: allowed_folders.to_vec(),
             };
-            (settings.hosts.clone(), Arc::new(site))
-        });
-        let folder_routes = routes.iter().filter(|route| route.folder().is_some());
+            sites_by_host.add(&settings.hosts, Arc::new(site));
+        }
+
+        let mut folder_routes = HostMap::default();
+        for route in routes.iter().filter(|route| route.folder().is_some()) {
+            folder_routes.add(&route.conditions.hosts, route.clone());
+        }
 
         Self {
             routes: routes.clone(),
             table: RouteTable::new(routes),
             restrictions: Restrictions::new(routes),
-            sites: sites.collect(),
-            folder_routes: folder_routes.cloned().collect(),
+            sites: sites_by_host,
+            folder_routes,
             allowed_folders: allowed_folders.to_vec(),
         }
     }
@@ -103,7 +106,10 @@ impl Decider {
         sender: Sender,
         request: &Request<B>,
     ) -> Decision<'_> {
-        let site = for_host(&self.sites, request).filter(|_| sender != Sender::Job);
+        let site = self
+            .sites
+            .closest(request)
+            .filter(|_| sender != Sender::Job);
         let found = self.table.find(request);
         let found = found
             .filter(|index| !self.routes[*index].yields(request, gateway.served, gateway.auth));

@@ -80,8 +80,9 @@ impl Restrictions {
             for (index, route) in routes {
                 let path = PathPattern::parse(&normalize(route.path.as_str()));
                 let path = path.unwrap_or_else(|| route.path.clone());
+                let hosts = route.conditions.hosts.clone();
                 let methods = route.conditions.methods.clone();
-                rules.push(&path.clone(), methods, Rule { index, path, route });
+                rules.push(&path.clone(), &hosts, methods, Rule { index, path, route });
             }
         }
         Self(rules)
@@ -145,7 +146,7 @@ impl Restrictions {
         let host = host(request).unwrap_or_default();
         let rank = |rule: &Rule| rule.route.conditions.rank(&host, request.headers());
         let host_rank = |rule: &Rule| rule.route.conditions.hosts.rank(&host);
-        let find = |spelling| self.0.find_overlapping(&spelling, rank, host_rank);
+        let find = |spelling| self.0.find_overlapping(&spelling, &host, rank, host_rank);
 
         // A catch-all only answers what is left, and names no path that a service could mistake.
         let of_spellings = Spelling::others(request, self.0.has_capitals())?

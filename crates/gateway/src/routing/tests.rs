@@ -316,6 +316,7 @@ fn open_route_below_a_restricted_one_gets_a_warning() {
     assert_eq!(keys, ["6.path"]);
 
     // These are for other hosts too, so the restriction holds for them.
-    let overlapping = settings.overlaps().into_iter().map(|(index, _)| index);
+    let gaps = catena_middleware::path::find_gaps(&settings.listed());
+    let overlapping = gaps.into_iter().map(|(route, _)| route.position);
     assert_eq!(Vec::from_iter(overlapping), [3, 5]);
 }

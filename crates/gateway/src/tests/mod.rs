@@ -6,6 +6,7 @@
 //! - [`access_rules`]: which requests need a token, and with which scopes;
 //! - [`rule_bypasses`]: other spellings of a request, other paths of an operation, proxies;
 //! - [`restrictions`]: generated routes and access rules, against a model;
+//! - [`warnings`]: rules that cover less than they seem to;
 //! - [`sites`]: files, pages for errors, and the settings of single hosts;
 //! - [`auth_request`]: routes that ask a service;
 //! - [`own_endpoints`]: broad rules and routes, and rules for hosts;
@@ -40,3 +41,4 @@ mod request_table;
 mod restrictions;
 mod rule_bypasses;
 mod sites;
+mod warnings;

@@ -40,9 +40,7 @@ impl Web {
             .sites
             .iter()
             .map(|site| (site.hosts.clone(), &site.cors));
-        let all = [(HostPatterns::default(), &settings.cors)]
-            .into_iter()
-            .chain(of_sites);
+        let all = of_sites.chain([(HostPatterns::default(), &settings.cors)]);
         self.cors.set_for_hosts(
             all.filter_map(|(hosts, cors)| Some((hosts, cors.as_ref()?.rules.clone()))),
         );

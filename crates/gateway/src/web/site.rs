@@ -1,6 +1,9 @@
 //! [`SiteSettings`]: an item of `gateway.web.sites`.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::{BTreeMap, HashMap},
+    path::PathBuf,
+};
 
 use catena_middleware::{client_address::Network, path::HostPatterns};
 use catena_util::de::invalid;
@@ -52,13 +55,16 @@ fn error_pages<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, Pa
 /// Reads the setting `sites`.
 pub(super) fn sites<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<SiteSettings>, D::Error> {
     let sites = Vec::<SiteSettings>::deserialize(from)?;
+    let mut owners = HashMap::new();
     for (index, site) in sites.iter().enumerate() {
-        let is_same =
-            |other: &SiteSettings| other.hosts == site.hosts || other.hosts.repeats(&site.hosts);
-        if let Some(first) = sites[..index].iter().position(is_same) {
-            return Err(invalid(&format!(
-                "one site for each host (sites.{index} repeats sites.{first})"
-            )));
+        let all_hosts = site.hosts.is_empty().then_some("");
+        for host in site.hosts.iter().chain(all_hosts) {
+            let first = *owners.entry(host).or_insert(index);
+            if first != index {
+                return Err(invalid(&format!(
+                    "one site for each host (sites.{index} repeats sites.{first})"
+                )));
+            }
         }
     }
     Ok(sites)

@@ -17,7 +17,7 @@ use http::{
 use super::OriginPattern;
 use crate::{
     error::{Error, Result, reasons},
-    path::{HostPatterns, for_host},
+    path::{HostMap, HostPatterns},
 };
 
 /// The response headers that permit a page to read the response.
@@ -47,10 +47,8 @@ pub struct CorsRules {
 /// Checks the origin of requests. Clones share the rules.
 #[derive(Clone, Debug, Default)]
 pub struct Cors {
-    rules: Arc<ArcSwap<RulesByHost>>,
+    rules: Arc<ArcSwap<HostMap<Arc<CorsRules>>>>,
 }
-
-type RulesByHost = Vec<(HostPatterns, Arc<CorsRules>)>;
 
 impl Cors {
     /// Uses these rules from the next request on. Without rules, requests and responses are not
@@ -59,18 +57,20 @@ impl Cors {
         self.set_for_hosts(rules.map(|rules| (HostPatterns::default(), rules)));
     }
 
-    /// Like [`set`](Self::set). A request gets the rules that name its host most closely.
+    /// Like [`set`](Self::set). A request gets the rules that name its host most closely, and
+    /// of those the first.
     #[doc(hidden)]
     pub fn set_for_hosts(&self, rules: impl IntoIterator<Item = (HostPatterns, CorsRules)>) {
-        let rules = rules
-            .into_iter()
-            .map(|(hosts, rules)| (hosts, Arc::new(rules)));
-        self.rules.store(Arc::new(rules.collect()));
+        let mut by_host = HostMap::default();
+        for (hosts, rules) in rules {
+            by_host.add(&hosts, Arc::new(rules));
+        }
+        self.rules.store(Arc::new(by_host));
     }
 
     /// Checks a request. `None` without rules.
     pub(crate) fn check(&self, request: &Request<Body>) -> Option<CorsCheck> {
-        let rules = for_host(&self.rules.load(), request)?.clone();
+        let rules = self.rules.load().closest(request)?.clone();
         let mut origins = request.headers().get_all(ORIGIN).iter();
         let (origin, other) = (origins.next(), origins.next());
         let is_listed = |origin: &&HeaderValue| {

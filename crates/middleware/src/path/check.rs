@@ -4,7 +4,7 @@ use std::{collections::HashMap, hash::Hash};
 
 use http::Method;
 
-use super::{Methods, PathPattern};
+use super::{Methods, PathPattern, Scope};
 
 /// The result of checking one route, policy or access rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -118,6 +118,31 @@ impl<T> CheckedRules<T> {
             warnings,
         })
     }
+}
+
+/// Finds the rules that name a host of an earlier rule, for the same path and method. Returns the
+/// positions of the earlier and of the later rule.
+#[doc(hidden)]
+pub fn repeated_hosts<'a>(rules: impl Iterator<Item = Scope<'a>>) -> Vec<(usize, usize)> {
+    let mut owners = HashMap::new();
+    let mut repeated = Vec::new();
+    for (index, rule) in rules.enumerate() {
+        let shape = rule.path.shape();
+        let mut methods = Vec::from_iter(rule.methods.iter().map(Some));
+        methods.extend(methods.is_empty().then_some(None));
+
+        let mut first = index;
+        for host in rule.hosts.iter() {
+            for method in &methods {
+                let owner = owners
+                    .entry((shape.clone(), host, *method))
+                    .or_insert(index);
+                first = first.min(*owner);
+            }
+        }
+        repeated.extend((first != index).then_some((first, index)));
+    }
+    repeated
 }
 
 #[cfg(test)]

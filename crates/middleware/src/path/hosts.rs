@@ -1,61 +1,96 @@
 //! [`HostPatterns`]: the hosts of a route, an access rule, a policy or a site.
 
-use std::{fmt, net::Ipv6Addr};
+use std::{
+    fmt,
+    hash::{Hash, Hasher},
+    net::Ipv6Addr,
+    sync::Arc,
+};
 
 use catena_util::de::{invalid, value};
+use foldhash::HashSet;
 use http::{Request, header, uri::Authority};
 use serde::{Deserialize, Deserializer};
 
 const EXPECTED: &str =
     "one or more hosts without a port, such as shop.example.com or *.example.com";
 
-/// Patterns such as `shop.example.com` and `*.example.com`. Without any, all hosts match.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct HostPatterns(Vec<String>);
+/// The longest name in the DNS. No longer part of a host is looked up.
+const DOMAIN_BYTES_MAX: usize = 255;
+
+/// The most hosts that a name lists. Metrics and log lines have the name of a route for each request.
+const NAMED_HOSTS_MAX: usize = 32;
+
+/// Patterns such as `shop.example.com` and `*.example.com`. Without any, all hosts match. Clones share
+/// the list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostPatterns(Arc<Patterns>);
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Patterns {
+    list: Vec<String>,
+    /// The [`key`] of each pattern.
+    keys: HashSet<String>,
+}
+
+impl Hash for HostPatterns {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.list.hash(state);
+    }
+}
+
+/// The text under which a pattern is looked up: `.example.com` for `*.example.com`.
+pub(super) fn key(pattern: &str) -> &str {
+    pattern.trim_start_matches('*')
+}
+
+/// The keys of all patterns that would match a host, the closest first.
+pub(super) fn keys_for(host: &str) -> impl Iterator<Item = &str> {
+    let first = host.len().saturating_sub(DOMAIN_BYTES_MAX);
+    let dots = (first..host.len()).filter(|at| host.as_bytes()[*at] == b'.');
+    std::iter::once(host).chain(dots.map(|dot| &host[dot..]))
+}
 
 impl HostPatterns {
     /// Whether all hosts match.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.list.is_empty()
     }
 
     /// The patterns, in lower case and without a final dot.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(|pattern| pattern.trim_end_matches('.'))
+        self.0
+            .list
+            .iter()
+            .map(|pattern| pattern.trim_end_matches('.'))
     }
 
     /// How closely the patterns name a host; `None` if they are for other hosts.
     pub fn rank(&self, host: &str) -> Option<usize> {
-        let rank = |pattern: &str| match pattern.strip_prefix('*') {
-            Some(domain) => host.ends_with(domain).then_some(domain.len()),
-            None => (pattern == host).then_some(pattern.len()),
-        };
-        match self.is_empty() {
-            true => Some(0),
-            false => self.iter().filter_map(rank).max(),
+        if self.is_empty() {
+            return Some(0);
         }
+        let closest = keys_for(host).find(|key| self.0.keys.contains(*key));
+        closest.map(str::len)
     }
 
-    /// Whether a pattern is in both lists.
-    pub fn repeats(&self, other: &Self) -> bool {
-        self.iter()
-            .any(|own| other.iter().any(|pattern| pattern == own))
+    /// A host for each pattern. If all hosts match, it is the empty host, which no pattern names.
+    pub fn examples(&self) -> impl Iterator<Item = String> {
+        let any = self.is_empty().then_some("");
+        self.iter().chain(any).map(Self::example_of)
     }
 
-    /// Examples of the hosts that match both lists. The empty host stands for any.
-    pub fn shared_with(&self, other: &Self) -> Vec<String> {
-        let patterns = self.iter().chain(other.iter()).chain([""]);
-        patterns
-            .map(|pattern| pattern.replace('*', "x"))
-            .filter(|host| self.rank(host).is_some() && other.rank(host).is_some())
-            .collect()
+    /// A host that matches a pattern.
+    pub fn example_of(pattern: &str) -> String {
+        pattern.replace('*', "x")
     }
 
     /// A name such as `/users on shop.example.com`, for messages and metrics.
     pub fn qualify(&self, name: &str) -> String {
-        match self.is_empty() {
-            true => name.to_owned(),
-            false => format!("{name} on {self}"),
+        match self.0.list.len() {
+            0 => name.to_owned(),
+            1..=NAMED_HOSTS_MAX => format!("{name} on {self}"),
+            count => format!("{name} on {} and {} more", self.0.list[0], count - 1),
         }
     }
 
@@ -68,11 +103,12 @@ impl HostPatterns {
 impl FromIterator<String> for HostPatterns {
     fn from_iter<I: IntoIterator<Item = String>>(patterns: I) -> Self {
         let patterns = patterns.into_iter();
-        Self(
-            patterns
-                .map(|pattern| pattern.to_ascii_lowercase())
-                .collect(),
-        )
+        let list = Vec::from_iter(patterns.map(|pattern| pattern.to_ascii_lowercase()));
+        let keys = list
+            .iter()
+            .map(|pattern| key(pattern.trim_end_matches('.')));
+        let keys = keys.map(str::to_owned).collect();
+        Self(Arc::new(Patterns { list, keys }))
     }
 }
 
@@ -128,18 +164,4 @@ pub fn authority<B>(request: &Request<B>) -> Option<Authority> {
 pub fn host<B>(request: &Request<B>) -> Option<String> {
     let authority = authority(request)?;
     Some(authority.host().trim_end_matches('.').to_ascii_lowercase())
-}
-
-/// The value whose patterns name the host of a request most closely.
-pub fn for_host<'a, T, B>(values: &'a [(HostPatterns, T)], request: &Request<B>) -> Option<&'a T> {
-    let has_hosts = values.iter().any(|(hosts, _)| !hosts.is_empty());
-    let host = has_hosts
-        .then(|| host(request))
-        .flatten()
-        .unwrap_or_default();
-
-    let ranked = values
-        .iter()
-        .filter_map(|(hosts, value)| Some((hosts.rank(&host)?, value)));
-    ranked.max_by_key(|(rank, _)| *rank).map(|(_, value)| value)
 }

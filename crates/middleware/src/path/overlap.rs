@@ -19,85 +19,17 @@ pub struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// A request that both are for, such as `GET /api/actuator`, if they overlap in part. There is none
-    /// if one of `all` rules lies inside both, and takes these requests.
-    pub fn overlap(self, other: Scope<'_>, all: &[Scope<'_>]) -> Option<String> {
-        if other.path.covers(self.path) {
-            return None;
-        }
-        let shared = intersection(self.path.segments(), other.path.segments())?;
-        let mut methods = self
-            .methods
-            .iter()
-            .chain(other.methods)
-            .chain([&Method::GET]);
-        let method = methods.find(|method| self.accepts(method) && other.accepts(method))?;
-
-        let is_exception = |rule: &Scope<'_>, host: &str| {
-            rule.accepts(method)
-                && rule.hosts.rank(host) >= self.hosts.rank(host)
-                && covers(rule.path.segments(), &shared)
-                && covers(&shared, rule.path.segments())
-        };
-        let mut hosts = self.hosts.shared_with(other.hosts).into_iter();
-        let host = hosts.find(|host| !all.iter().any(|rule| is_exception(rule, host)))?;
-        Some(format!("{method} {host}{}", example(&shared)))
-    }
-
-    /// A warning for `other`, if it ends this restriction of some methods without naming them. An
-    /// exception for one exact path, such as a login, is probably meant.
-    pub fn lost_method(self, other: Scope<'_>, all: &[Scope<'_>]) -> Option<String> {
-        let is_exact = other
-            .path
-            .segments()
-            .iter()
-            .all(|segment| matches!(segment, Segment::Literal(_)));
-        let is_inside = self.path.covers(other.path) && !other.path.covers(self.path);
-        if self.methods.is_empty() || !other.methods.is_empty() || is_exact || !is_inside {
-            return None;
-        }
-
-        let mut hosts = self.hosts.shared_with(other.hosts).into_iter();
-        let host = hosts.find(|host| other.hosts.rank(host) >= self.hosts.rank(host))?;
-        let is_named = |method: &Method| {
-            all.iter().any(|rule| {
-                rule.methods.contains(method)
-                    && rule.hosts == other.hosts
-                    && rule.path.shape() == other.path.shape()
-            })
-        };
-        let method = self.methods.iter().find(|method| !is_named(method))?;
-        Some(format!(
-            "{method} {host}{} escapes the restriction of {method} for {}: list the `methods` here, \
-             or repeat the restriction for this path",
-            example(other.path.segments()),
-            self.path.as_str()
-        ))
-    }
-
-    /// A warning if the path ends with a slash, like a location of nginx, and none of `all` rules is for
-    /// the paths below it.
-    pub fn uncovered_folder(self, all: &[Scope<'_>]) -> Option<String> {
-        let path = self.path.as_str();
-        if path == "/" || !path.ends_with('/') {
-            return None;
-        }
-
-        let meant = PathPattern::parse(&format!("{path}{{*rest}}"))?;
-        let has_rule = all
-            .iter()
-            .any(|rule| rule.hosts == self.hosts && rule.path.shape() == meant.shape());
-        (!has_rule).then(|| {
-            format!(
-                "{path} restricts only this one path, and not {}x: write {}",
-                example(self.path.segments()),
-                meant.as_str()
-            )
-        })
-    }
-
-    fn accepts(self, method: &Method) -> bool {
+    pub(super) fn accepts(self, method: &Method) -> bool {
         self.methods.is_empty() || self.methods.contains(method)
+    }
+
+    /// A method that both rules are for.
+    pub(super) fn shared_method(self, other: Scope<'_>) -> Option<Method> {
+        let named = self.methods.iter().chain(other.methods);
+        let mut methods = named.chain([&Method::GET]);
+        methods
+            .find(|method| self.accepts(method) && other.accepts(method))
+            .cloned()
     }
 }
 
@@ -106,6 +38,16 @@ impl PathPattern {
     #[doc(hidden)]
     pub fn covers(&self, other: &Self) -> bool {
         covers(self.segments(), other.segments())
+    }
+
+    /// A path that matches, with `unnamed` in place of each parameter and of the rest.
+    #[doc(hidden)]
+    pub fn example(&self, unnamed: &str) -> String {
+        let mut segments = self.segments().to_vec();
+        if let Some(last @ Segment::Rest(_)) = segments.last_mut() {
+            *last = Segment::Parameter(String::new());
+        }
+        example(&segments, unnamed)
     }
 
     /// Whether this pattern matches a path.
@@ -121,17 +63,30 @@ impl PathPattern {
     }
 }
 
-/// A path that matches a pattern.
-fn example(segments: &[Segment]) -> String {
+/// The shortest path that matches a pattern, with `unnamed` in place of each parameter.
+pub(super) fn example(segments: &[Segment], unnamed: &str) -> String {
     let texts = segments.iter().filter_map(|segment| match segment {
-        Segment::Literal(text) => Some(text.as_str()),
-        Segment::Parameter(_) => Some("x"),
+        Segment::Literal(text) => Some(text.replace('%', "%25").replace("%252F", "%2F")),
+        Segment::Parameter(_) => Some(unnamed.to_owned()),
         Segment::Rest(_) => None,
     });
     format!("/{}", Vec::from_iter(texts).join("/"))
 }
 
-fn covers(wide: &[Segment], narrow: &[Segment]) -> bool {
+/// A pattern as users write it.
+pub(super) fn spell(segments: &[Segment]) -> String {
+    let texts = segments
+        .iter()
+        .enumerate()
+        .map(|(index, segment)| match segment {
+            Segment::Literal(text) => text.clone(),
+            Segment::Parameter(_) => format!("{{p{}}}", index + 1),
+            Segment::Rest(_) => "{*rest}".to_owned(),
+        });
+    format!("/{}", Vec::from_iter(texts).join("/"))
+}
+
+pub(super) fn covers(wide: &[Segment], narrow: &[Segment]) -> bool {
     match (wide, narrow) {
         ([], []) | ([Segment::Rest(_), ..], _) => true,
         ([], _) | (_, []) => false,
@@ -150,7 +105,7 @@ fn covers_segment(wide: &Segment, narrow: &Segment) -> bool {
 }
 
 /// The pattern for the paths that both patterns match.
-fn intersection(left: &[Segment], right: &[Segment]) -> Option<Vec<Segment>> {
+pub(super) fn intersection(left: &[Segment], right: &[Segment]) -> Option<Vec<Segment>> {
     match (left, right) {
         ([Segment::Rest(_), ..], rest) | (rest, [Segment::Rest(_), ..]) => Some(rest.to_vec()),
         ([], []) => Some(Vec::new()),

@@ -2,7 +2,7 @@
 
 use http::Method;
 
-use super::{PathPattern, PathTree, Spelling};
+use super::{HostMap, HostPatterns, PathPattern, PathTree, Spelling};
 use crate::admit::target::normalize;
 
 /// Rules, each for a path pattern and for some or all methods.
@@ -12,7 +12,7 @@ use crate::admit::target::normalize;
 #[derive(Clone, Debug)]
 pub struct PathRules<T> {
     /// The rules, grouped by path.
-    groups: Vec<Vec<Rule<T>>>,
+    groups: Vec<Group<T>>,
     /// The path of each group, as it is written and in lower case.
     patterns: Vec<(PathPattern, PathPattern)>,
     /// The position of the group for each path.
@@ -20,6 +20,28 @@ pub struct PathRules<T> {
     /// The positions of the groups for each path in lower case.
     folded_paths: PathTree<Vec<usize>>,
     has_capitals: bool,
+}
+
+/// The rules for one path.
+#[derive(Clone, Debug)]
+struct Group<T> {
+    rules: Vec<Rule<T>>,
+    /// The positions in `rules`.
+    by_host: HostMap<usize>,
+}
+
+impl<T> Group<T> {
+    fn new() -> Self {
+        Self {
+            rules: Vec::new(),
+            by_host: HostMap::default(),
+        }
+    }
+
+    fn push(&mut self, hosts: &HostPatterns, methods: Vec<Method>, value: T) {
+        self.by_host.add(hosts, self.rules.len());
+        self.rules.push(Rule { methods, value });
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -63,13 +85,13 @@ impl<T> PathRules<T> {
         let Some(pattern) = PathPattern::parse(&normalize(path)) else {
             return false;
         };
-        let rules = self.group(&pattern);
-        let has_conflict = rules.iter().any(|rule| match methods.is_empty() {
+        let group = self.group(&pattern);
+        let has_conflict = group.rules.iter().any(|rule| match methods.is_empty() {
             true => rule.methods.is_empty(),
             false => methods.iter().any(|method| rule.methods.contains(method)),
         });
         if !has_conflict {
-            rules.push(Rule { methods, value });
+            group.push(&HostPatterns::default(), methods, value);
         }
         !has_conflict
     }
@@ -77,8 +99,14 @@ impl<T> PathRules<T> {
     /// Adds a rule beside the others for its path and methods. [`find_ranked`](Self::find_ranked)
     /// chooses among them.
     #[doc(hidden)]
-    pub fn push(&mut self, path: &PathPattern, methods: Vec<Method>, value: T) {
-        self.group(path).push(Rule { methods, value });
+    pub fn push(
+        &mut self,
+        path: &PathPattern,
+        hosts: &HostPatterns,
+        methods: Vec<Method>,
+        value: T,
+    ) {
+        self.group(path).push(hosts, methods, value);
     }
 
     /// Replaces all rules for a path with one rule for all methods. Returns `false` if the path is
@@ -88,19 +116,20 @@ impl<T> PathRules<T> {
         let Some(pattern) = PathPattern::parse(&normalize(path)) else {
             return false;
         };
-        let methods = Vec::new();
-        *self.group(&pattern) = vec![Rule { methods, value }];
+        let group = self.group(&pattern);
+        *group = Group::new();
+        group.push(&HostPatterns::default(), Vec::new(), value);
         true
     }
 
     /// The rules for a path. Adds an empty group if there are none.
-    fn group(&mut self, pattern: &PathPattern) -> &mut Vec<Rule<T>> {
+    fn group(&mut self, pattern: &PathPattern) -> &mut Group<T> {
         let position = *self.paths.entry(pattern).get_or_insert(self.groups.len());
         if position == self.groups.len() {
             let folded = pattern.folded();
             self.has_capitals |= folded != *pattern;
             self.folded_paths.entry(&folded).push(position);
-            self.groups.push(Vec::new());
+            self.groups.push(Group::new());
             self.patterns.push((pattern.clone(), folded));
         }
         &mut self.groups[position]
@@ -108,19 +137,20 @@ impl<T> PathRules<T> {
 
     /// Finds the rule for a request.
     pub fn find(&self, method: &Method, path: &str) -> Option<&T> {
-        self.find_exact(method, path, |_| Some(0))
+        self.find_exact(method, "", path, |_| Some(0))
     }
 
     fn find_exact(
         &self,
         method: &Method,
+        host: &str,
         path: &str,
         rank: impl Fn(&T) -> Option<usize>,
     ) -> Option<&T> {
         if self.is_empty() {
             return None;
         }
-        let in_group = |group: &Option<usize>| self.find_in_group((*group)?, method, &rank);
+        let in_group = |group: &Option<usize>| self.find_in_group((*group)?, method, host, &rank);
         self.paths.find(&normalize(path), in_group)
     }
 
@@ -128,23 +158,24 @@ impl<T> PathRules<T> {
     /// letter case, and the paths of the rules differ in nothing else.
     #[doc(hidden)]
     pub fn find_all<'a>(&'a self, spelling: &'a Spelling<'_>) -> impl Iterator<Item = &'a T> {
-        self.find_ranked(spelling, |_| Some(0))
+        self.find_ranked(spelling, "", |_| Some(0))
     }
 
-    /// Like [`find_all`](Self::find_all), among the rules that have a rank. For the same path, the
+    /// Like [`find_all`](Self::find_all), among the rules for `host` that have a rank. For the same path, the
     /// highest rank takes precedence, and then the method.
     #[doc(hidden)]
     pub fn find_ranked<'a>(
         &'a self,
         spelling: &Spelling<'_>,
+        host: &str,
         rank: impl Fn(&T) -> Option<usize> + Copy,
     ) -> impl Iterator<Item = &'a T> {
         let (method, path) = (&spelling.method, &*spelling.path);
-        let in_group = move |group: &usize| self.find_in_group(*group, method, rank);
+        let in_group = move |group: &usize| self.find_in_group(*group, method, host, rank);
         let has_rule = |groups: &'a Vec<usize>| groups.iter().find_map(in_group).map(|_| groups);
         let (exact, groups) = match spelling.ignores_case {
             true => (None, self.folded_paths.find(&normalize(path), has_rule)),
-            false => (self.find_exact(method, path, rank), None),
+            false => (self.find_exact(method, host, path, rank), None),
         };
         let folded = groups.into_iter().flatten().filter_map(in_group);
         exact.into_iter().chain(folded)
@@ -157,6 +188,7 @@ impl<T> PathRules<T> {
     pub fn find_overlapping(
         &self,
         spelling: &Spelling<'_>,
+        host: &str,
         rank: impl Fn(&T) -> Option<usize> + Copy,
         host_rank: impl Fn(&T) -> Option<usize>,
     ) -> Vec<&T> {
@@ -169,7 +201,7 @@ impl<T> PathRules<T> {
                 } else {
                     written
                 };
-                let rule = self.find_in_group(group, &spelling.method, rank);
+                let rule = self.find_in_group(group, &spelling.method, host, rank);
                 matching.extend(rule.map(|rule| (path, rule)));
             }
             None::<()>
@@ -195,10 +227,14 @@ impl<T> PathRules<T> {
         &self,
         group: usize,
         method: &Method,
+        host: &str,
         rank: impl Fn(&T) -> Option<usize>,
     ) -> Option<&T> {
-        let ranked = self.groups[group].iter().filter_map(|rule| {
-            let order = (rank(&rule.value)?, rule.rank_for(method)?);
+        let Group { rules, by_host } = &self.groups[group];
+        let ranked = by_host.matching(host).filter_map(|&position| {
+            // Of equal rules, the last applies.
+            let rule = &rules[position];
+            let order = (rank(&rule.value)?, rule.rank_for(method)?, position);
             Some((order, &rule.value))
         });
         let (_order, value) = ranked.max_by_key(|(order, _)| *order)?;

@@ -72,6 +72,14 @@ impl<T> PathTree<T> {
         let decoded: Vec<_> = decoded.collect::<Option<_>>()?;
         self.root.find(Some(&decoded.join("/")), &mut accept)
     }
+
+    /// The values of the patterns that have a path in common with a pattern. The search ends after
+    /// `nodes_max` nodes, and tries the widest patterns first.
+    pub(super) fn intersecting(&self, pattern: &[Segment], mut nodes_max: usize) -> Vec<&T> {
+        let mut found = Vec::new();
+        self.root.intersecting(pattern, &mut nodes_max, &mut found);
+        found
+    }
 }
 
 impl<T> Node<T> {
@@ -96,6 +104,35 @@ impl<T> Node<T> {
             }
         };
         found.or_else(|| self.rest.as_ref().and_then(accept))
+    }
+
+    fn intersecting<'a>(
+        &'a self,
+        pattern: &[Segment],
+        nodes_left: &mut usize,
+        found: &mut Vec<&'a T>,
+    ) {
+        found.extend(&self.rest);
+        let (literal, below) = match pattern {
+            [] => return found.extend(&self.end),
+            [Segment::Literal(text), below @ ..] => (Some(text), below),
+            [Segment::Parameter(_), below @ ..] => (None, below),
+            [Segment::Rest(_), ..] => {
+                found.extend(&self.end);
+                (None, pattern)
+            }
+        };
+
+        let named = literal.and_then(|text| self.literals.get(text));
+        let all = literal.is_none().then(|| self.literals.values());
+        let children = self.parameter.as_deref().into_iter().chain(named);
+        for child in children.chain(all.into_iter().flatten()) {
+            let Some(left) = nodes_left.checked_sub(1) else {
+                return;
+            };
+            *nodes_left = left;
+            child.intersecting(below, nodes_left, found);
+        }
     }
 }
 

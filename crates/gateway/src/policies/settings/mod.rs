@@ -3,7 +3,7 @@
 mod limit;
 mod path;
 
-use catena_middleware::path::CheckedRules;
+use catena_middleware::path::{CheckedRules, ListedRule, repeated_hosts};
 use serde::{Deserialize, Deserializer};
 
 pub(crate) use limit::{LimitBy, LimitSettings};
@@ -22,9 +22,9 @@ use crate::invalid::table;
 ///     paths:
 ///       - { path: "/{*rest}", limits: [100/s] }
 ///       - { path: /users, methods: [POST], limits: [10/s, { rate: 1000/h, by: user }] }
-///       - { path: "/reports/{id}", serve: pool, workers: 4, queue: 100 }
-///       - { path: "/orders/{id}", critical: true }
-///       - { path: /imports, respond-async: true }
+///       - { path: "/reports/{id}", serve: pool, workers: 4, queue: 100, limits: [] }
+///       - { path: "/orders/{id}", critical: true, limits: [100/s] }
+///       - { path: /imports, respond-async: true, limits: [1/s] }
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PolicySettings {
@@ -68,22 +68,16 @@ impl<'de> Deserialize<'de> for PolicySettings {
 
 fn paths<'de, D: Deserializer<'de>>(from: D) -> Result<CheckedRules<PathPolicy>, D::Error> {
     let mut policies = Vec::<PathPolicy>::deserialize(from)?;
-    for index in 0..policies.len() {
-        let own = &policies[index];
-        let is_repeated = policies[..index].iter().any(|other| {
-            other.shape == own.shape
-                && other.hosts.repeats(&own.hosts)
-                && (other.methods == own.methods
-                    || other.methods.iter().any(|it| own.methods.contains(it)))
-        });
-        if is_repeated {
-            let message = "an earlier policy has the same path for one of these hosts";
-            policies[index].check.warn("path", message);
-        }
+    for (position, policy) in policies.iter_mut().enumerate() {
+        policy.position = position;
+    }
+    for (_, later) in repeated_hosts(policies.iter().map(PathPolicy::scope)) {
+        let message = "an earlier policy has the same path for one of these hosts";
+        policies[later].check.warn("path", message);
     }
 
     let checked = CheckedRules::new(policies, |policy| {
-        let key = (policy.shape.clone(), policy.hosts.clone());
+        let key = (policy.pattern.shape(), policy.hosts.clone());
         (key, &mut policy.methods, &policy.check)
     });
     checked.map_err(|(_, second)| {
@@ -120,7 +114,7 @@ mod tests {
         let [policy] = &settings.paths[..] else {
             panic!("{settings:?}");
         };
-        assert_eq!(policy.name(), "POST /users");
+        assert_eq!(policy.label(), "POST /users");
         assert_eq!(policy.limits[1].burst.get(), 7);
         assert_eq!(policy.pool, None);
         assert_eq!(read(json!({})).await, Ok(PolicySettings::default()));
@@ -219,7 +213,7 @@ mod tests {
         let expected = ["paths.3.path", "paths.3.methods", "paths.4.path", "paths.0"];
         assert_eq!(keys, expected);
 
-        let names: Vec<_> = settings.paths.iter().map(PathPolicy::name).collect();
+        let names: Vec<_> = settings.paths.iter().map(PathPolicy::label).collect();
         assert_eq!(names[..2], ["/users/{id}", "/ping"]);
     }
 

@@ -4,7 +4,7 @@ use std::{num::NonZeroUsize, thread};
 
 use catena_middleware::{
     admit::target::normalize,
-    path::{HostPatterns, Methods, PathPattern, RuleCheck},
+    path::{HostPatterns, Inside, ListedRule, Methods, PathPattern, Role, RuleCheck, Scope},
 };
 use catena_util::de::{invalid, value};
 use http::Method;
@@ -26,10 +26,14 @@ const QUEUE_MAX: usize = 65_536;
 const WORKERS_PER_CPU: usize = 2;
 
 /// How the requests of a path are served. By default, nothing is limited.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PathPolicy {
+    /// The index in the settings.
+    pub(crate) position: usize,
     /// A pattern such as `/users/{id}` or `/files/{*rest}`.
     pub(crate) path: String,
+    /// The same path, without empty segments.
+    pub(crate) pattern: PathPattern,
     pub(crate) hosts: HostPatterns,
     /// The methods to which the policy applies. If empty, it applies to all methods.
     pub(crate) methods: Vec<Method>,
@@ -40,8 +44,8 @@ pub(crate) struct PathPolicy {
     pub(crate) is_critical: bool,
     /// Whether clients can let the requests run in the background, with `Prefer: respond-async`.
     pub(crate) permits_jobs: bool,
-    /// The same text for all paths that match the same requests.
-    pub(crate) shape: String,
+    /// Whether the settings have the key `limits`, perhaps with an empty list.
+    pub(crate) names_limits: bool,
     pub(crate) check: RuleCheck,
 }
 
@@ -64,8 +68,7 @@ struct Fields {
     methods: Vec<String>,
     #[serde(default)]
     serve: Serve,
-    #[serde(default)]
-    limits: Vec<LimitSettings>,
+    limits: Option<Vec<LimitSettings>>,
     #[serde(default, deserialize_with = "workers")]
     workers: Option<NonZeroUsize>,
     queue: Option<usize>,
@@ -93,7 +96,7 @@ impl Fields {
     fn pool(&self) -> Result<Option<PoolSettings>, &'static str> {
         let has_size = self.workers.is_some() || self.queue.is_some();
         let queue = self.queue.unwrap_or(QUEUE);
-        match (self.serve, self.limits.is_empty()) {
+        match (self.serve, self.limits.as_ref().is_none_or(Vec::is_empty)) {
             (Serve::Direct, _) if has_size => {
                 Err("`serve: pool` or `serve: guarded` for `workers` and `queue`")
             }
@@ -135,28 +138,93 @@ impl<'de> Deserialize<'de> for PathPolicy {
             return Err(invalid_method());
         }
 
-        let refuses_requests = pool.is_some() || !fields.limits.is_empty();
+        let names_limits = fields.limits.is_some();
+        let limits = fields.limits.unwrap_or_default();
+        let refuses_requests = pool.is_some() || !limits.is_empty();
         if refuses_requests && RESERVED_PATHS.contains(&pattern.as_str()) {
             check.warn("path", "this path is always served: remove its policy");
         }
 
         Ok(Self {
+            position: 0,
             path: fields.path,
             hosts: fields.hosts,
             methods,
-            limits: fields.limits,
+            limits,
             pool,
             is_critical: fields.critical,
             permits_jobs: fields.respond_async,
-            shape: pattern.shape(),
+            names_limits,
+            pattern,
             check,
         })
     }
 }
 
+impl ListedRule for PathPolicy {
+    const HOLDS_IN_OVERLAPS: bool = false;
+
+    fn scope(&self) -> Scope<'_> {
+        Scope {
+            path: &self.pattern,
+            hosts: &self.hosts,
+            methods: &self.methods,
+        }
+    }
+
+    fn written_path(&self) -> &str {
+        &self.path
+    }
+
+    fn name(&self) -> String {
+        format!("the policy paths.{}", self.position)
+    }
+
+    fn role(&self) -> Role {
+        if self.limits.is_empty() && self.pool.is_none() {
+            Role::Opens
+        } else {
+            Role::Restricts
+        }
+    }
+
+    fn differs_from(&self, other: &Self) -> bool {
+        (&self.limits, self.pool) != (&other.limits, other.pool)
+    }
+
+    fn inside(&self, other: &Self) -> Inside {
+        // A policy without any setting can only be an exception.
+        let has_other_purpose = other.pool.is_some() || other.is_critical || other.permits_jobs;
+        if self.limits.is_empty() || self.limits == other.limits {
+            Inside::Intended
+        } else if has_other_purpose && !other.names_limits {
+            Inside::Lost("repeat its `limits` here, or write `limits: []` if that is intended")
+        } else {
+            Inside::NeedsMethod
+        }
+    }
+}
+
 impl PathPolicy {
+    /// A policy for all requests that limits nothing.
+    pub(crate) fn unlimited(name: &str) -> Self {
+        Self {
+            position: 0,
+            path: name.to_owned(),
+            pattern: PathPattern::parse("/{*rest}").expect("the pattern is valid"),
+            hosts: HostPatterns::default(),
+            methods: Vec::new(),
+            limits: Vec::new(),
+            pool: None,
+            is_critical: false,
+            permits_jobs: false,
+            names_limits: false,
+            check: RuleCheck::default(),
+        }
+    }
+
     /// The name in errors and metrics, such as `POST /users`.
-    pub(crate) fn name(&self) -> String {
+    pub(crate) fn label(&self) -> String {
         let methods: Vec<&str> = self.methods.iter().map(Method::as_str).collect();
         let path = self.hosts.qualify(&self.path);
         match methods.is_empty() {

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use catena_middleware::path::{FileAlias, FileAliases, Segment, host};
+use catena_middleware::path::{FileAlias, FileAliases, HostMap, Segment, host};
 use http::Request;
 
 use super::{folder::INDEX, relative_path};
@@ -18,7 +18,7 @@ const UNNAMED_FILE: &str = "~unnamed~";
 pub(in crate::routing) fn aliases<B>(
     file: &Path,
     own: &RouteSettings,
-    routes: &[Arc<RouteSettings>],
+    routes: &HostMap<Arc<RouteSettings>>,
     request: &Request<B>,
 ) -> FileAliases {
     let host = host(request).unwrap_or_default();
@@ -26,11 +26,7 @@ pub(in crate::routing) fn aliases<B>(
     let neighbour = root(own).with_file_name(UNNAMED_FILE);
 
     let mut aliases = Vec::new();
-    for route in routes {
-        if route.conditions.hosts.rank(&host).is_none() {
-            continue;
-        }
-
+    for route in routes.matching(&host) {
         let beside = paths(&neighbour, route).and_then(|mut paths| paths.pop());
         let files = [Some(file), link_target.as_deref()].into_iter().flatten();
         for path in files.filter_map(|file| paths(file, route)).flatten() {

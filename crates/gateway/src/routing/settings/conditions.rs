@@ -29,10 +29,9 @@ impl Conditions {
         self.accepts(method) && self.accepts_headers(headers)
     }
 
-    /// Whether both have a host and a method in common.
-    pub(super) fn overlap(&self, other: &Self) -> bool {
-        !self.hosts.shared_with(&other.hosts).is_empty()
-            && (self.methods.is_empty() || self.methods.iter().any(|method| other.accepts(method)))
+    /// Whether both have a method in common.
+    pub(super) fn share_method(&self, other: &Self) -> bool {
+        self.methods.is_empty() || self.methods.iter().any(|method| other.accepts(method))
     }
 
     /// Orders the routes of one path as the table does. `None` if the route is for other hosts or headers.

@@ -516,6 +516,7 @@ impl<'de> Deserialize<'de> for RouteSettings {
             .chain(fields.hosts.0);
 
         Ok(Self {
+            position: 0,
             check,
             path: path.clone(),
             auth_request: fields.auth_request,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use catena_app::auth::is_broad;
-use catena_middleware::path::CheckedRules;
+use catena_middleware::path::{CheckedRules, ListedRule, ScopeIndex};
 use catena_util::de::invalid;
 use http::{HeaderName, header};
 use serde::{
@@ -16,7 +16,7 @@ use serde::{
     de::{SeqAccess, Visitor, value::SeqAccessDeserializer},
 };
 
-use super::{Conditions, RouteSettings, Target, auth_request::AuthRequestSetting};
+use super::{Conditions, RouteSettings, Servers, auth_request::AuthRequestSetting};
 
 /// The routes of the gateway.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +32,11 @@ impl RoutingSettings {
         self.warnings.clone()
     }
 
+    /// The routes that apply.
+    pub(crate) fn listed(&self) -> Vec<&RouteSettings> {
+        self.routes.iter().map(Arc::as_ref).collect()
+    }
+
     /// The hosts of all routes.
     pub(crate) fn hosts(&self) -> Vec<String> {
         let hosts = self
@@ -44,10 +49,10 @@ impl RoutingSettings {
             .collect()
     }
 
-    /// Whether an `auth-request` sets this header.
-    pub(crate) fn takes_from_answers(&self, name: &HeaderName) -> bool {
-        let mut requests = self.routes.iter().filter_map(|route| route.auth_request());
-        requests.any(|request| request.headers.contains(name))
+    /// The headers that an `auth-request` sets.
+    pub(crate) fn verified_headers(&self) -> HashSet<&HeaderName> {
+        let requests = self.routes.iter().filter_map(|route| route.auth_request());
+        requests.flat_map(|request| &request.headers).collect()
     }
 
     /// The name of each route in logs and metrics: its path, and its hosts if other hosts have that path too.
@@ -68,42 +73,12 @@ impl RoutingSettings {
             })
     }
 
-    /// The positions of the routes that overlap a restriction in part, and of the restrictions that cover less
-    /// than they seem to, each with an explanation.
-    pub(crate) fn overlaps(&self) -> Vec<(usize, String)> {
-        let routes = || self.routes.iter().enumerate();
-        let scopes = Vec::from_iter(self.routes.iter().map(|route| route.scope()));
-
-        let mut found = Vec::new();
-        for (position, strict) in routes().filter(|(_, route)| route.is_restriction()) {
-            let uncovered = strict.scope().uncovered_folder(&scopes);
-            found.extend(uncovered.map(|message| (position, message)));
-
-            for (index, route) in routes().filter(|(_, route)| strict.is_stricter_than(route)) {
-                // A route inside the other kinds of restriction must say that it is an exception.
-                if strict.is_block()
-                    && let Some(message) = strict.scope().lost_method(route.scope(), &scopes)
-                {
-                    found.push((index, message));
-                }
-                if let Some(example) = strict.scope().overlap(route.scope(), &scopes) {
-                    let message = format!(
-                        "the restriction of routes.{position} also applies to requests such as \
-                         {example}: to decide otherwise, add a route for exactly the path and host \
-                         that both share"
-                    );
-                    found.push((index, message));
-                }
-            }
-        }
-        found
-    }
-
     /// The positions of the routes whose `fallback` is for one exact path at the top of a folder.
     pub(crate) fn exact_fallbacks(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.routes.iter().enumerate().filter_map(|(index, route)| {
+        self.routes.iter().filter_map(|route| {
             let path = route.path.as_str();
-            (route.folder()?.fallback.is_some() && path.ends_with('/')).then_some((index, path))
+            (route.folder()?.fallback.is_some() && path.ends_with('/'))
+                .then_some((route.position, path))
         })
     }
 
@@ -116,7 +91,9 @@ impl RoutingSettings {
                 && route.conditions == Conditions::default()
         });
         let mut routes = self.routes.iter();
-        routes.position(|route| !is_taken && route.is_restriction() && route.path.matches(path))
+        let found =
+            routes.find(|route| !is_taken && route.is_restriction() && route.path.matches(path));
+        found.map(|route| route.position)
     }
 
     /// The positions of the routes whose folders cannot be served now, each with the cause.
@@ -124,8 +101,8 @@ impl RoutingSettings {
         &self,
         allowed: &[PathBuf],
     ) -> impl Iterator<Item = (usize, String)> {
-        let routes = self.routes.iter().enumerate();
-        routes.filter_map(|(index, route)| Some((index, route.folder()?.problem(allowed)?)))
+        let routes = self.routes.iter();
+        routes.filter_map(|route| Some((route.position, route.folder()?.problem(allowed)?)))
     }
 }
 
@@ -160,21 +137,58 @@ fn warn_about_shared_hosts(routes: &mut [RouteSettings]) {
 
 /// Finds open routes below a route with `allow`, `deny` or `auth-request`.
 fn warn_about_lost_restrictions(routes: &mut [RouteSettings]) {
-    let restricted = routes.iter().filter(|route| route.is_restriction());
-    let restricted = Vec::from_iter(restricted.cloned());
-    for route in routes {
-        let escaped = Vec::from_iter(restricted.iter().filter(|other| route.escapes(other)));
-        if route.auth_request == AuthRequestSetting::Absent
-            && escaped.iter().any(|other| other.auth_request().is_some())
-        {
-            let message = "this route takes requests from a route with `auth-request`, and asks \
-                nobody: repeat the setting, or set `auth-request: off` if that is intended";
-            route.check.warn("path", message);
-        }
+    let asks = |route: &RouteSettings| route.auth_request().is_some();
+    let is_silent = |route: &RouteSettings| route.auth_request == AuthRequestSetting::Absent;
+    for index in escaping(routes, asks, is_silent) {
+        let message = "this route takes requests from a route with `auth-request`, and asks \
+            nobody: repeat the setting, or set `auth-request: off` if that is intended";
+        routes[index].check.warn("path", message);
+    }
 
-        if !route.networks.restricts() && escaped.iter().any(|other| other.networks.restricts()) {
-            let message = "this route takes requests from a route with `allow` or `deny`, and is open to all clients: repeat the restriction, or set `allow: \"::/0\"` if that is intended";
-            route.check.warn("path", message);
+    let limits_addresses =
+        |route: &RouteSettings| route.is_restriction() && route.networks.restricts();
+    let is_silent = |route: &RouteSettings| !route.networks.restricts();
+    for index in escaping(routes, limits_addresses, is_silent) {
+        let message = "this route takes requests from a route with `allow` or `deny`, and is open \
+            to all clients: repeat the restriction, or set `allow: \"::/0\"` if that is intended";
+        routes[index].check.warn("path", message);
+    }
+}
+
+/// The positions of the routes that take requests from a restricted route, and say nothing about that.
+fn escaping(
+    routes: &[RouteSettings],
+    is_restricted: fn(&RouteSettings) -> bool,
+    is_silent: fn(&RouteSettings) -> bool,
+) -> Vec<usize> {
+    let restricted = routes.iter().filter(|route| is_restricted(route));
+    let restricted = ScopeIndex::from_iter(restricted.map(|route| (route.position, route.scope())));
+
+    let escapes = |route: &&RouteSettings| {
+        route.conditions.hosts.examples().any(|host| {
+            let mut around = restricted.covering(&route.path, &host);
+            around.any(|index| route.escapes_on(&host, &routes[index]))
+        })
+    };
+    let silent = routes.iter().filter(|route| is_silent(route));
+    silent.filter(escapes).map(|route| route.position).collect()
+}
+
+/// Finds the routes through which all regions would write to an upstream that has a single writer.
+fn warn_about_several_writers(routes: &mut [RouteSettings]) {
+    let protected = routes.iter().filter(|route| route.is_single_writer);
+    let protected = HashSet::<_>::from_iter(protected.flat_map(|route| route.target.upstreams()));
+
+    for route in routes.iter_mut().filter(|route| route.writes_everywhere()) {
+        if route
+            .target
+            .upstreams()
+            .iter()
+            .any(|upstream| protected.contains(upstream))
+        {
+            let message = "all regions would pass writes on to a service that has a single writer: \
+                set `single-writer` to true, or to false if that is intended, or set `methods: [GET]`";
+            route.check.warn("single-writer", message);
         }
     }
 }
@@ -222,12 +236,30 @@ fn reserved_names(name: &HeaderName) -> Vec<HeaderName> {
 
 /// Finds different upstreams with one name, which would share their circuit breakers.
 fn warn_about_shared_names(routes: &mut [RouteSettings]) {
-    for index in 0..routes.len() {
-        let target = &routes[index].target;
-        if matches!(target, Target::Url(servers) if servers.name.is_some())
-            && routes.iter().any(|other| target.has_name_of(&other.target))
+    // `None` stands for a service in the registry.
+    let mut bearers = HashMap::<String, HashSet<Option<Servers>>>::new();
+    for route in routes.iter() {
+        let services = route
+            .target
+            .service_names()
+            .into_iter()
+            .map(|name| (name, None));
+        let named = route
+            .target
+            .named_servers()
+            .map(|(name, servers)| (name, Some(servers.clone())));
+        for (name, bearer) in services.chain(named) {
+            bearers.entry(name.to_owned()).or_default().insert(bearer);
+        }
+    }
+
+    for route in routes {
+        if route
+            .target
+            .named_servers()
+            .is_some_and(|(name, _)| bearers[name].len() > 1)
         {
-            routes[index]
+            route
                 .check
                 .warn("name", "another route has this name for other servers");
         }
@@ -260,14 +292,11 @@ impl<'de> Visitor<'de> for RoutesVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<RoutingSettings, A::Error> {
         let mut routes = Vec::<RouteSettings>::deserialize(SeqAccessDeserializer::new(items))?;
-        let protected = Vec::from_iter(routes.iter().filter(|it| it.is_single_writer).cloned());
-        for route in &mut routes {
-            if protected.iter().any(|other| route.bypasses(other)) {
-                let message = "all regions would pass writes on to a service that has a single writer: set `single-writer` to true, or to false if that is intended, or set `methods: [GET]`";
-                route.check.warn("single-writer", message);
-            }
+        for (position, route) in routes.iter_mut().enumerate() {
+            route.position = position;
         }
 
+        warn_about_several_writers(&mut routes);
         reserve_headers(&mut routes);
         warn_about_shared_hosts(&mut routes);
         warn_about_shared_names(&mut routes);

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use catena_middleware::{
     chain::RouteRules,
     gateway_request::ConfiguredRoute,
-    path::{PathPattern, RuleCheck, Scope, Segment},
+    path::{Inside, ListedRule, PathPattern, Role, RuleCheck, Scope, Segment},
 };
 use catena_registry::{Scheme, ServiceName};
 use catena_transcode::CallRules;
@@ -20,6 +20,8 @@ use crate::routing::{files::Folder, reply::Reply};
 /// The settings of one route.
 #[derive(Clone, Debug)]
 pub struct RouteSettings {
+    /// The index in the settings as they are written.
+    pub(crate) position: usize,
     pub(in crate::routing) path: PathPattern,
     pub(in crate::routing) conditions: Conditions,
     pub(in crate::routing) networks: Networks,
@@ -83,14 +85,22 @@ impl RouteSettings {
         }
     }
 
-    /// Whether this route passes writes on to the target of a route with a single writer, in all regions.
-    pub(super) fn bypasses(&self, other: &Self) -> bool {
+    /// Whether all regions would pass writes on through this route, without the author having said so.
+    pub(super) fn writes_everywhere(&self) -> bool {
         let methods = &self.conditions.methods;
-        other.is_single_writer
-            && !self.is_single_writer
+        !self.is_single_writer
             && !self.allows_all_writers
-            && (methods.is_empty() || methods.iter().any(|it| !it.is_safe()))
-            && self.target.overlaps(&other.target)
+            && (methods.is_empty() || methods.iter().any(|method| !method.is_safe()))
+    }
+
+    /// Whether both routes serve the same upstream or folder.
+    pub(crate) fn has_target_of(&self, other: &Self) -> bool {
+        match (self.folder(), other.folder()) {
+            (Some(own), Some(other)) => {
+                own.path.starts_with(&other.path) || other.path.starts_with(&own.path)
+            }
+            _ => self.target.overlaps(&other.target),
+        }
     }
 
     pub(in crate::routing) fn folder(&self) -> Option<&Folder> {
@@ -113,20 +123,12 @@ impl RouteSettings {
         (!names.is_empty()).then(|| HeaderChanges::copying(names, &HeaderMap::new()))
     }
 
-    pub(super) fn scope(&self) -> Scope<'_> {
-        Scope {
-            path: &self.path,
-            hosts: &self.conditions.hosts,
-            methods: &self.conditions.methods,
-        }
-    }
-
     pub(in crate::routing) fn is_catch_all(&self) -> bool {
         matches!(self.path.segments(), [Segment::Rest(_)])
     }
 
     /// Whether it has a fixed 4xx status. A catch-all with 404 only says that no route is left.
-    pub(in crate::routing) fn is_block(&self) -> bool {
+    pub(crate) fn is_block(&self) -> bool {
         match self.target {
             Target::Reply(Reply::Text(StatusCode::NOT_FOUND, _)) => !self.is_catch_all(),
             Target::Reply(Reply::Text(status, _)) => status.is_client_error(),
@@ -147,17 +149,22 @@ impl RouteSettings {
     }
 
     /// Whether this route lies inside a restricted one, and takes requests from it.
-    pub(super) fn escapes(&self, restricted: &Self) -> bool {
+    pub(in crate::routing) fn escapes(&self, restricted: &Self) -> bool {
+        let mut hosts = self.conditions.hosts.examples();
+        restricted.path.covers(&self.path) && hosts.any(|host| self.escapes_on(&host, restricted))
+    }
+
+    /// Like [`escapes`](Self::escapes) for one of its hosts, if the restricted path covers its path.
+    pub(super) fn escapes_on(&self, host: &str, restricted: &Self) -> bool {
         let (own, other) = (&self.conditions, &restricted.conditions);
         let precedence =
             |conditions: &Conditions| (!conditions.hosts.is_empty(), conditions.count());
-        let is_as_close = |host: &String| own.hosts.rank(host) >= other.hosts.rank(host);
+        let restricted_rank = other.hosts.rank(host);
         !matches!(self.target, Target::Reply(_))
-            && restricted.path.covers(&self.path)
-            && own.hosts.shared_with(&other.hosts).iter().any(is_as_close)
-            && (self.path.shape() != restricted.path.shape()
-                || precedence(own) >= precedence(other))
-            && own.overlap(other)
+            && restricted_rank.is_some()
+            && own.hosts.rank(host) >= restricted_rank
+            && (!self.path.covers(&restricted.path) || precedence(own) >= precedence(other))
+            && own.share_method(other)
     }
 
     /// The route that passes the same requests on to the gateways of another region, unchanged.
@@ -175,6 +182,60 @@ impl RouteSettings {
                 ..self.forwarding
             },
             ..self.clone()
+        }
+    }
+}
+
+impl ListedRule for RouteSettings {
+    const HOLDS_IN_OVERLAPS: bool = true;
+
+    // Routes often come from the locations of nginx.
+    const EXPECTS_PREFIXES: bool = true;
+
+    fn scope(&self) -> Scope<'_> {
+        Scope {
+            path: &self.path,
+            hosts: &self.conditions.hosts,
+            methods: &self.conditions.methods,
+        }
+    }
+
+    fn written_path(&self) -> &str {
+        self.path.as_str()
+    }
+
+    fn name(&self) -> String {
+        format!("the restriction of routes.{}", self.position)
+    }
+
+    fn role(&self) -> Role {
+        match &self.target {
+            _ if self.is_restriction() => Role::Restricts,
+            Target::Services(_) | Target::Url(_) | Target::Annotated(_) | Target::Folder(_) => {
+                Role::Serves
+            }
+            Target::Grpc(_) | Target::Reply(_) => Role::Other,
+        }
+    }
+
+    fn conditions(&self) -> usize {
+        self.conditions.headers.len() + self.conditions.cookies.len()
+    }
+
+    fn differs_from(&self, other: &Self) -> bool {
+        if self.is_restriction() {
+            self.is_stricter_than(other)
+        } else {
+            !self.has_target_of(other)
+        }
+    }
+
+    fn inside(&self, other: &Self) -> Inside {
+        // A route inside the other kinds of restriction is refused unless it says that it is an exception.
+        if self.is_block() && !other.is_block() {
+            Inside::NeedsMethod
+        } else {
+            Inside::Intended
         }
     }
 }

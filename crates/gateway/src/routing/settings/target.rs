@@ -57,23 +57,27 @@ impl Target {
         self.overlaps(other) || self.service_names().iter().any(has_alias)
     }
 
-    /// Whether both are different upstreams with the same name.
-    pub(super) fn has_name_of(&self, other: &Self) -> bool {
-        let Self::Url(
-            own @ Servers {
-                name: Some(name), ..
-            },
-        ) = self
-        else {
-            return false;
-        };
-        match other {
-            Self::Url(other) => other.name == own.name && other != own,
-            _ => other.service_names().contains(&name.as_str()),
+    /// The names of its services, or the URLs of its servers.
+    pub(super) fn upstreams(&self) -> Vec<String> {
+        match self {
+            Self::Url(servers) => servers.urls.iter().map(BaseUrl::to_string).collect(),
+            _ => self
+                .service_names()
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
         }
     }
 
-    fn service_names(&self) -> Vec<&str> {
+    /// The servers of a `url` that has a `name`, with that name.
+    pub(super) fn named_servers(&self) -> Option<(&str, &Servers)> {
+        match self {
+            Self::Url(servers) => Some((servers.name.as_ref()?.as_str(), servers)),
+            _ => None,
+        }
+    }
+
+    pub(in crate::routing) fn service_names(&self) -> Vec<&str> {
         match self {
             Self::Services(services) => services.iter().map(|it| it.name.as_str()).collect(),
             Self::Url(_) | Self::Folder(_) | Self::Reply(_) => Vec::new(),
