@@ -9,6 +9,7 @@
 //! - [`warnings`]: rules that cover less than they seem to;
 //! - [`sites`]: files, pages for errors, and the settings of single hosts;
 //! - [`auth_request`]: routes that ask a service;
+//! - [`verified_headers`]: generated routes to the same instances, against a model;
 //! - [`own_endpoints`]: broad rules and routes, and rules for hosts;
 //! - [`api_documentation`]: `/openapi.json` describes what the routes really do;
 //! - [`browsers`]: what web pages of other sites may do;
@@ -41,4 +42,5 @@ mod request_table;
 mod restrictions;
 mod rule_bypasses;
 mod sites;
+mod verified_headers;
 mod warnings;

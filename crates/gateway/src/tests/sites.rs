@@ -19,12 +19,12 @@ const BROWSER: (&str, &str) = ("accept", "text/html,*/*;q=0.8");
 const SHOP: (&str, &str) = ("host", "shop.localhost");
 
 impl TestGateway {
-    fn www(&self) -> PathBuf {
+    pub(super) fn www(&self) -> PathBuf {
         self.directory.path().join("www")
     }
 
     /// All files get the same time, as in a reproducible build.
-    fn write_file(&self, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
+    pub(super) fn write_file(&self, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
         let path = self.www().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
 
@@ -35,7 +35,7 @@ impl TestGateway {
         path
     }
 
-    fn configure_with_files(&self, table: Value) {
+    pub(super) fn configure_with_files(&self, table: Value) {
         let options = RouteOptions {
             folders: vec![self.www()],
             ..RouteOptions::default()
@@ -44,7 +44,7 @@ impl TestGateway {
             .apply_with(&serde_json::from_value(table).unwrap(), options);
     }
 
-    async fn get(&self, path: &str, headers: &[(&str, &str)]) -> Response {
+    pub(super) async fn get(&self, path: &str, headers: &[(&str, &str)]) -> Response {
         self.client()
             .await
             .call_with("GET", path, headers, "")
