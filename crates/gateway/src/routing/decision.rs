@@ -186,9 +186,9 @@ impl Decision<'_> {
 
         if let Some(folder) = route.folder()
             && (self.has_authentication || !decider.restrictions.is_empty())
-            && let Some(file) = folder.locate(route, &decider.allowed_folders, request)
+            && let Some(name) = folder.locate(route, &decider.allowed_folders, request)
         {
-            let aliases = files::aliases(&file, route, &decider.folder_routes, request);
+            let aliases = files::aliases(&name, route, &decider.folder_routes, request);
             request.extensions_mut().insert(aliases);
         }
 

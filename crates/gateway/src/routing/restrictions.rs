@@ -148,11 +148,15 @@ impl Restrictions {
         let host_rank = |rule: &Rule| rule.route.conditions.hosts.rank(&host);
         let find = |spelling| self.0.find_overlapping(&spelling, &host, rank, host_rank);
 
-        // A catch-all only answers what is left, and names no path that a service could mistake.
-        let of_spellings = Spelling::others(request, self.0.has_capitals())?
-            .into_iter()
-            .flat_map(find)
-            .filter(|rule| !(rule.route.is_block() && rule.route.is_catch_all()));
+        let spellings = Spelling::others(request, self.0.has_capitals())?;
+        let of_spellings = spellings.into_iter().flat_map(|spelling| {
+            // A catch-all names no path that a service could mistake, but it can refuse a method.
+            let has_other_method = spelling.method() != request.method();
+            let rules = find(spelling).into_iter();
+            rules.filter(move |rule| {
+                has_other_method || !(rule.route.is_block() && rule.route.is_catch_all())
+            })
+        });
         let of_file = FileAlias::of(request).iter().flat_map(|alias| {
             let rules = find(Spelling::new(request.method(), &alias.path)).into_iter();
             rules.filter(move |rule| alias.passes_on(&rule.path, request))

@@ -106,7 +106,7 @@ impl Folder {
         })
     }
 
-    /// The path of the file that a request would get.
+    /// The file that a request would get, relative to the folder.
     pub(in crate::routing) fn locate<B>(
         &self,
         route: &RouteSettings,
@@ -117,7 +117,7 @@ impl Folder {
             return None;
         }
         let found = self.find(route, allowed, request.uri().path()).ok()?;
-        Some(self.path.join(found.name))
+        Some(found.name)
     }
 
     /// Why the folder or its fallback cannot be served now.
