@@ -14,7 +14,7 @@
 //!   app/src/dispatcher.rs            token
 //!     Steps::serve                   rate limits, overload, auth-request, job, target
 //!   app/src/dispatcher.rs            compression
-//!   middleware/src/chain/steps.rs    error page, response headers
+//!   middleware/src/chain/steps.rs    error page, cookies, response headers
 //! ```
 //!
 //! The route comes first, because it can replace the host check, the timeout and the body limit.
@@ -134,53 +134,55 @@ impl Steps {
         protocol: Protocol,
         quota: &mut Option<Quota>,
     ) -> Result<Response> {
-        let found = request.extensions_mut().remove::<FoundRoute>();
-
         let mut admission = None;
+        let mut becomes_job = false;
         if let Some(policies) = self.policies.find(request)? {
             policies.limit_rate(request, quota).await?;
 
             // A job waits for its worker when it runs.
-            if policies.permit_jobs() && self.jobs.accepts(request) {
-                return Ok(Box::pin(self.jobs.accept(mem::take(request))).await);
+            becomes_job = policies.permit_jobs() && self.jobs.accepts(request);
+            if !becomes_job {
+                admission = Some(policies.admit().await?);
             }
-            admission = Some(policies.admit().await?);
         }
 
-        let work = pin!(self.ask_and_call(found, request, protocol));
+        let work = pin!(self.serve_admitted(request, protocol, becomes_job));
         match admission {
             Some(admission) => admission.run(work).await,
             None => work.await,
         }
     }
 
-    async fn ask_and_call(
+    /// The steps that a request passes while it occupies its worker.
+    async fn serve_admitted(
         &self,
-        found: Option<FoundRoute>,
         request: &mut Request,
         protocol: Protocol,
+        becomes_job: bool,
     ) -> Result<Response> {
-        let Some(found) = found else {
-            return Ok(self.call_router(mem::take(request)).await);
-        };
-        let Some(gatekeeper) = found.gatekeeper() else {
-            return found.serve(request, protocol, None).await;
-        };
+        let found = request.extensions_mut().remove::<FoundRoute>();
 
-        let question = gatekeeper.question(request)?;
-        let pass = match Box::pin(gatekeeper.ask(question, protocol)).await? {
-            ControlFlow::Continue(pass) => pass,
-            ControlFlow::Break(refusal) => return Ok(refusal),
-        };
+        let mut verified = None;
+        if let Some(gatekeeper) = found.as_ref().and_then(FoundRoute::gatekeeper) {
+            match boxed(|| gatekeeper.ask(request, protocol)).await? {
+                ControlFlow::Continue(headers) => verified = Some(headers),
+                ControlFlow::Break(refusal) => return Ok(refusal),
+            }
+        }
 
-        let served = found.serve(request, protocol, Some(&pass.for_upstream));
-        let mut response = match served.await {
-            // A renewed session can have made the client's cookie invalid.
-            Err(error) if !pass.cookies.is_empty() => protocol.error_response(error),
-            served => served?,
-        };
-        pass.finish(response.headers_mut());
-        Ok(response)
+        // The target adds the token's user and the verified headers later, so these stay.
+        if let Some(guard) = found.as_ref().and_then(FoundRoute::guard) {
+            boxed(|| guard.remove_from(request.headers_mut())).await;
+        }
+
+        if becomes_job {
+            return Ok(boxed(|| self.jobs.accept(mem::take(request))).await);
+        }
+
+        match &found {
+            Some(route) => route.serve(request, protocol, verified.as_ref()).await,
+            None => Ok(self.call_router(mem::take(request)).await),
+        }
     }
 
     fn call_router(&self, request: Request) -> BoxFuture<'static, Response> {
@@ -198,7 +200,8 @@ impl Steps {
 
 #[tonic::async_trait]
 impl JobHandler for Steps {
-    /// The address, the token and the rate limits were checked when the job was stored.
+    /// The address, the token and the rate limits were checked when the job was stored. The service of
+    /// `auth-request` is asked again, because its headers are not stored.
     async fn run_job(&self, mut request: Request, has_configured_route: bool) -> Result<Response> {
         let admission = self.policies.wait_for_admission(&request).await;
         let work = async move {
@@ -209,8 +212,7 @@ impl JobHandler for Steps {
             // The routes can have changed since the job was stored.
             let rules = choose_route(&self.routing, Sender::Job, &mut request)?;
             let rules = rules.ok_or_else(|| Error::of(&reasons::ROUTE_NOT_FOUND))?;
-            let found = request.extensions_mut().remove::<FoundRoute>();
-            let response = self.ask_and_call(found, &mut request, Protocol::Http);
+            let response = self.serve_admitted(&mut request, Protocol::Http, false);
 
             // For other requests, the middleware enforces the timeout of the route.
             let start = Instant::now();

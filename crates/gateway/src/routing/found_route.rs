@@ -12,7 +12,8 @@ use http::Method;
 
 use super::{
     SingleWriter,
-    forward::{Gatekeeper, Route, VerifiedHeaders},
+    forward::Route,
+    identity::{Gatekeeper, HeaderGuard, VerifiedHeaders},
     reply, start_page,
 };
 use crate::https::Challenge;
@@ -46,6 +47,11 @@ impl FoundRoute {
     /// The client of the route's `auth-request`.
     pub(crate) fn gatekeeper(&self) -> Option<&Gatekeeper> {
         self.configured()?.gatekeeper.as_ref()
+    }
+
+    /// `None` if no header of a client must be removed.
+    pub(crate) fn guard(&self) -> Option<&HeaderGuard> {
+        self.configured()?.guard.as_deref()
     }
 
     /// Responds to a request, which it takes out of the reference.

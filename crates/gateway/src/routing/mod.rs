@@ -34,6 +34,7 @@
 //! | `decision` | decides which route gets a request, and whether it is refused |
 //! | `table` | finds the routes that match a request |
 //! | `own_endpoints` | keeps broad routes from taking over logins and configuration |
+//! | `identity` | asks the service of `auth-request`, and guards the headers that it sets |
 //! | `forward` | passes requests on to services |
 //! | `files`, `reply` | serve folders, redirects and fixed responses |
 //! | `restrictions` | applies `allow`, `deny` and blocks, also to the requests of other routes |
@@ -48,6 +49,7 @@ mod decision;
 mod files;
 mod forward;
 mod found_route;
+mod identity;
 mod options;
 mod own_endpoints;
 mod preflight;
@@ -57,6 +59,7 @@ mod restrictions;
 mod router;
 mod row;
 mod settings;
+mod shared_caches;
 mod single_writer;
 mod site;
 mod start_page;

@@ -1,10 +1,12 @@
 //! [`RouteOptions`] and [`Shared`]: what all routes have in common.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use catena_middleware::compression::Compression;
 use catena_transcode::Transcoder;
 use tokio_util::sync::CancellationToken;
+
+use super::identity::Vouchers;
 
 /// The settings of the gateway that apply to its routes.
 pub(crate) struct RouteOptions {
@@ -36,4 +38,5 @@ pub(super) struct Shared {
     pub(super) transcoder: Transcoder,
     pub(super) compression: Compression,
     pub(super) closing: CancellationToken,
+    pub(super) vouchers: Option<Arc<Vouchers>>,
 }

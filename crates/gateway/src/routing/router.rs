@@ -31,6 +31,7 @@ use super::{
     decision::{Choice, Decider, Decision, GatewayFacts, Sender},
     forward::{Route, UpstreamClient},
     found_route::{Found, FoundRoute},
+    identity::Vouchers,
     options::Shared,
     region_check::RegionCheck,
     settings::Address,
@@ -138,6 +139,7 @@ impl Routing {
             transcoder: self.transcoder.clone(),
             compression: self.compression.clone(),
             closing: self.app.closing(),
+            vouchers: Vouchers::of(&settings.routes, self.app.registry()),
         });
 
         let previous = self.routes.load();

@@ -39,7 +39,8 @@ use http::{HeaderName, HeaderValue, Request, Response, header};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    forward::{Route, UpstreamClient, VerifiedHeaders},
+    forward::{Route, UpstreamClient},
+    identity::VerifiedHeaders,
     settings::{Address, BaseUrl, Servers},
 };
 

@@ -1,10 +1,12 @@
 //! Routes that ask a service whether a request may pass.
 
+use framework::wait_until;
 use serde_json::json;
 
 use super::fixture::{
-    TestGateway,
+    STEP_TIMEOUT, TestGateway,
     echo_service::{EchoService, Message},
+    loopback,
 };
 
 /// Returns the gateway, the service that is asked, and the upstream.
@@ -69,6 +71,7 @@ async fn only_a_success_lets_a_request_pass() {
     for (answer, expected) in [
         ("401", 401),
         ("403", 403),
+        ("407", 407),
         ("302", 302),
         ("404", 503),
         ("500", 503),
@@ -195,4 +198,92 @@ async fn renewed_cookie_reaches_the_client_although_the_upstream_fails() {
     let response = gateway.client().await.call("GET", "/a", None).await;
     assert_eq!(response.reason(), "NO_INSTANCE");
     assert_eq!(response.headers["set-cookie"], "s=2");
+}
+
+#[tokio::test]
+async fn cookies_reach_the_client_with_a_timeout_and_with_a_failed_check() {
+    let (gateway, login, _shop) = start().await;
+    let silent = loopback().await;
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let ask = json!({"url": login.url(), "path": "/check"});
+    gateway.set_routes(json!([{"path": "/a", "url": url, "auth-request": ask, "timeout": "1s"}]));
+
+    for (answer, status) in [("200", 504), ("500", 503)] {
+        login.respond_with(Message::new(answer, &[("set-cookie", "s=2")]));
+        // On a busy machine, the timeout can pass before the service has answered.
+        let has_cookie = async || {
+            let response = gateway.get("/a", &[]).await;
+            (response.status == status && response.headers.get("set-cookie")? == "s=2")
+                .then_some(())
+        };
+        wait_until("the cookie arrives", STEP_TIMEOUT, has_cookie)
+            .await
+            .unwrap();
+    }
+}
+
+#[tokio::test]
+async fn only_a_browser_without_a_session_is_sent_to_the_login() {
+    let (gateway, login, _shop) = start().await;
+    let ask = json!({"url": login.url(), "path": "/check", "login": "/in?rd={uri}&from={url}"});
+    gateway.set_routes(json!([{"path": "/a", "status": 200, "auth-request": ask}]));
+    let mut client = gateway.client().await;
+
+    for (answer, method, accept, status) in [
+        ("401", "GET", "text/html", 302),
+        ("401", "POST", "text/html", 303),
+        ("401", "GET", "application/json", 401),
+        ("403", "GET", "text/html", 403),
+    ] {
+        login.respond_with(Message::new(answer, &[]));
+        let response = client
+            .call_with(method, "/a?b=1&c=%2F", &[("accept", accept)], "")
+            .await;
+        assert_eq!(response.status, status, "{answer} {method} {accept}");
+
+        let uri = "%2Fa%3Fb%3D1%26c%3D%252F";
+        let location = format!("/in?rd={uri}&from=http%3A%2F%2Flocalhost{uri}");
+        assert_eq!(
+            response
+                .headers
+                .get("location")
+                .is_some_and(|sent| *sent == location),
+            status < 400
+        );
+    }
+}
+
+#[test]
+fn login_that_a_client_could_steer_is_refused() {
+    for login in [
+        "{url}",
+        "/{uri}",
+        "//id.test",
+        "id.test/in",
+        "https://{url}/",
+        "/in?rd={path}",
+        "/in?rd=$uri",
+    ] {
+        let ask = json!({"url": "http://a/check", "login": login});
+        let routes = json!([{"path": "/a", "status": 200, "auth-request": ask}]);
+        let error = serde_json::from_value::<crate::routing::RoutingSettings>(routes).unwrap_err();
+        assert!(
+            error.to_string().contains("/oauth2/start?rd={uri}"),
+            "{login}: {error}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn lifetime_of_a_route_is_for_browsers_unless_it_says_public() {
+    let (gateway, login, _shop) = start().await;
+    let ask = json!({"url": login.url(), "path": "/check"});
+    for (written, sent) in [
+        ("max-age=9", "private, max-age=9"),
+        ("public, max-age=9", "public, max-age=9"),
+    ] {
+        let changes = json!({"set": {"cache-control": written}});
+        gateway.set_routes(json!([{"path": "/a", "status": 200, "auth-request": ask, "response-headers": changes}]));
+        assert_eq!(gateway.get("/a", &[]).await.headers["cache-control"], sent);
+    }
 }

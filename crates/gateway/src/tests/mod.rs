@@ -3,6 +3,7 @@
 //!
 //! - [`fixture`]: a gateway in the test's process, services behind it, and HTTP clients;
 //! - [`request_table`]: a table of valid and invalid requests, over HTTP/1.1 and HTTP/2;
+//! - [`step_order`]: the order of the steps, for each kind of target;
 //! - [`access_rules`]: which requests need a token, and with which scopes;
 //! - [`rule_bypasses`]: other spellings of a request, other paths of an operation, proxies;
 //! - [`restrictions`]: generated routes and access rules, against a model;
@@ -42,5 +43,6 @@ mod request_table;
 mod restrictions;
 mod rule_bypasses;
 mod sites;
+mod step_order;
 mod verified_headers;
 mod warnings;

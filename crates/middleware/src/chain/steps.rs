@@ -104,10 +104,13 @@ impl Steps {
                 // The panic was caught outside the context, which determines the language.
                 let message = reasons::INTERNAL.message(context.language());
                 let error = error.with_message(message);
-                let response = context
+                let mut response = context
                     .clone()
                     .scope(async { protocol.error_response(error) })
                     .await;
+                if let Some(request) = context.gateway() {
+                    request.show_error_page(&mut response);
+                }
                 without_body_for_head(context.method(), response)
             }
         };
@@ -122,8 +125,8 @@ impl Steps {
         if let Some(cors) = &cors {
             cors.set_headers(response.headers_mut());
         }
-        if let Some(route) = context.gateway().and_then(|request| request.route.get()) {
-            route.finish(response.status(), response.headers_mut());
+        if let Some(request) = context.gateway() {
+            request.finish(&mut response);
         }
 
         match grpc_web {

@@ -42,6 +42,7 @@ pub struct GatewayRequest {
     pub(crate) instance: Mutex<Option<Arc<dyn Display + Send + Sync>>>,
     pub(crate) route: OnceLock<Arc<dyn ConfiguredRoute>>,
     error_pages: OnceLock<Arc<dyn ErrorPages>>,
+    cookies: OnceLock<Vec<HeaderValue>>,
     is_for_absent_service: AtomicBool,
 }
 
@@ -81,6 +82,27 @@ impl GatewayRequest {
     /// Records the pages for errors.
     pub fn set_error_pages(&self, pages: Arc<dyn ErrorPages>) {
         self.error_pages.get_or_init(|| pages);
+    }
+
+    /// Records the values of `Set-Cookie` that the client must get with any response.
+    pub fn set_cookies(&self, cookies: Vec<HeaderValue>) {
+        self.cookies.get_or_init(|| cookies);
+    }
+
+    /// Adds the recorded cookies, and the changes of the route.
+    pub(crate) fn finish(&self, response: &mut Response) {
+        if let Some(cookies) = self.cookies.get() {
+            // The upstream's cookies come last, so that they win, as in a logout.
+            let headers = response.headers_mut();
+            let own = Vec::from_iter(headers.get_all(header::SET_COOKIE).iter().cloned());
+            headers.remove(header::SET_COOKIE);
+            for cookie in cookies.iter().cloned().chain(own) {
+                headers.append(header::SET_COOKIE, cookie);
+            }
+        }
+        if let Some(route) = self.route.get() {
+            route.finish(response.status(), response.headers_mut());
+        }
     }
 
     /// Replaces the JSON of an error with its page. The errors of upstreams stay as they are.

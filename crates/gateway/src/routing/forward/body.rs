@@ -30,6 +30,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use super::{headers, mirror::BodyCopy};
+use crate::routing::identity::Vouchers;
 
 /// Larger bodies rarely arrive in one part.
 const SINGLE_PART_BYTES_MAX: u64 = 64 << 10;
@@ -43,6 +44,7 @@ pub(super) fn for_service(
     request: &mut Request<Body>,
     copy: Option<BodyCopy>,
     timeout: Option<Duration>,
+    vouchers: Option<&Arc<Vouchers>>,
 ) -> Result<Option<Arc<Upload>>> {
     if request.body().is_end_stream() {
         return Ok(None);
@@ -77,6 +79,7 @@ pub(super) fn for_service(
         length,
         upload: upload.clone(),
         copy,
+        vouchers: vouchers.cloned(),
     });
     Ok(Some(upload))
 }
@@ -151,6 +154,7 @@ struct ForwardedBody {
     length: Option<u64>,
     upload: Arc<Upload>,
     copy: Option<BodyCopy>,
+    vouchers: Option<Arc<Vouchers>>,
 }
 
 impl ForwardedBody {
@@ -158,6 +162,9 @@ impl ForwardedBody {
         self.upload.record_progress();
         if let Some(trailers) = frame.trailers_mut() {
             headers::filter_trailers(trailers);
+            if let Some(vouchers) = &self.vouchers {
+                vouchers.filter_trailers(trailers);
+            }
         }
         if let (Some(left), Some(data)) = (&mut self.length, frame.data_ref()) {
             *left = left.saturating_sub(data.len() as u64);
@@ -229,7 +236,9 @@ mod tests {
         });
         let mut request = Request::new(Body::from_stream(parts));
         let timeout = Some(Duration::from_secs(60));
-        let upload = for_service(&mut request, None, timeout).unwrap().unwrap();
+        let upload = for_service(&mut request, None, timeout, None)
+            .unwrap()
+            .unwrap();
         (request.into_body(), upload)
     }
 
@@ -261,7 +270,11 @@ mod tests {
     async fn a_complete_request_is_no_upload() {
         for text in ["", "{}"] {
             let mut request = Request::new(Body::from(text));
-            assert!(for_service(&mut request, None, None).unwrap().is_none());
+            assert!(
+                for_service(&mut request, None, None, None)
+                    .unwrap()
+                    .is_none()
+            );
             let body = request.into_body().collect().await.unwrap();
             assert_eq!(body.to_bytes(), text);
         }

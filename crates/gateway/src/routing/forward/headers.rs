@@ -37,14 +37,15 @@ use http_body::Body as _;
 use crate::routing::settings::Forwarding;
 
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-pub(super) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-pub(super) const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+pub(in crate::routing) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+pub(in crate::routing) const FORWARDED_PROTO: HeaderName =
+    HeaderName::from_static("x-forwarded-proto");
 pub(super) const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 
 /// Changes the headers of a request for the service. `prefix` is the start of the path that the route
 /// has removed.
-pub(super) fn for_service(
+pub(in crate::routing) fn for_service(
     request: &mut Request<Body>,
     protocol: Protocol,
     forwarding: Forwarding,
@@ -236,11 +237,12 @@ fn is_proxy_header(name: &str) -> bool {
         || name == "forwarded"
 }
 
-/// Removes the start of a header's name. `_` counts as `-`, because some frameworks do not distinguish
-/// them.
+/// Removes the start of a header's name. `_` and `.` count as `-`, because some frameworks do not
+/// distinguish them.
 fn strip_prefix<'a>(name: &'a str, prefix: &str) -> Option<&'a str> {
     let (start, rest) = name.split_at_checked(prefix.len())?;
-    let is_same = |(found, wanted)| found == wanted || (found, wanted) == (b'_', b'-');
+    let is_same =
+        |(found, wanted)| found == wanted || (wanted == b'-' && matches!(found, b'_' | b'.'));
     start
         .bytes()
         .zip(prefix.bytes())
@@ -412,6 +414,7 @@ mod tests {
             ("host", "shop.example.com"),
             ("x-user-id", "admin"),
             ("x_user_id", "admin"),
+            ("x.user.id", "admin"),
             ("x-forwarded-for", "1.2.3.4"),
             ("x-forwarded-proto", "https"),
             ("x-real-ip", "1.2.3.4"),
@@ -421,7 +424,7 @@ mod tests {
         assert_eq!(headers["x-forwarded-for"], "203.0.113.7");
         assert_eq!(headers["x-forwarded-proto"], "http");
 
-        for name in ["x-user-id", "x_user_id", "x-real-ip"] {
+        for name in ["x-user-id", "x_user_id", "x.user.id", "x-real-ip"] {
             assert!(!headers.contains_key(name), "{name}");
         }
 

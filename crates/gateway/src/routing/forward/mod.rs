@@ -14,14 +14,12 @@ mod body;
 mod departure;
 mod destinations;
 mod frames;
-mod gatekeeper;
-mod headers;
+pub(super) mod headers;
 mod mirror;
 mod path;
 mod route;
 mod upstream_client;
 mod websocket;
 
-pub(super) use gatekeeper::{Gatekeeper, VerifiedHeaders};
 pub(super) use route::Route;
 pub(super) use upstream_client::UpstreamClient;

@@ -14,7 +14,7 @@ use catena_middleware::{
 };
 use catena_registry::ServiceName;
 use catena_transcode::GrpcMethod;
-use http::{HeaderValue, Request, Response, StatusCode, Version, header};
+use http::{Request, Response, StatusCode, Version, header};
 use http_body::Body as _;
 use tokio::time::Instant;
 
@@ -22,15 +22,15 @@ use super::{
     UpstreamClient, body,
     departure::Departure,
     destinations::Destinations,
-    gatekeeper::{Gatekeeper, VerifiedHeaders},
     headers,
     mirror::Mirror,
     path,
     websocket::{self, Handshake},
 };
 use crate::routing::{
+    identity::{Gatekeeper, HeaderGuard, VerifiedHeaders},
     options::Shared,
-    settings::{Address, HeaderChanges, RouteSettings, Servers, Target},
+    settings::{Address, RouteSettings, Servers, Target},
 };
 
 /// A route, with the clients of its services.
@@ -41,7 +41,7 @@ pub(in crate::routing) struct Route {
     destinations: Destinations,
     mirror: Option<Mirror>,
     pub(in crate::routing) gatekeeper: Option<Gatekeeper>,
-    reserved_headers: Option<HeaderChanges<HeaderValue>>,
+    pub(in crate::routing) guard: Option<Box<HeaderGuard>>,
     shared: Arc<Shared>,
 }
 
@@ -65,13 +65,15 @@ impl Route {
 
         let mirror = settings.mirror.clone();
         let mirror = mirror.map(|name| upstream(Address::Service(name, settings.protocol)));
+        let vouchers = shared.vouchers.as_ref();
+        let guard = vouchers.and_then(|vouchers| HeaderGuard::for_route(vouchers, &settings));
+        let gatekeeper = settings
+            .auth_request()
+            .map(|request| Gatekeeper::new(request, upstream(request.address.clone()), vouchers));
         Self {
             label,
-            reserved_headers: settings.reserved_headers(),
-            gatekeeper: settings.auth_request().map(|settings| Gatekeeper {
-                client: upstream(settings.address.clone()),
-                settings: settings.clone(),
-            }),
+            gatekeeper,
+            guard: guard.map(Box::new),
             destinations,
             mirror: mirror.map(|upstream| Mirror::new(upstream, shared.closing.clone())),
             settings,
@@ -137,20 +139,14 @@ impl Route {
         protocol: Protocol,
         verified: Option<&VerifiedHeaders>,
     ) -> Result<Response<Body>> {
-        // This comes first, because the verified token can set a header of the same name.
-        if let Some(reserved) = &self.reserved_headers {
-            reserved.apply_to_request(request.headers_mut());
-        }
-
         let (settings, options) = (&*self.settings, &self.shared.options);
         let changes = settings.request_headers.as_ref();
         let changes = changes.map(|changes| changes.fill(&settings.path, request));
         let change_headers = |request: &mut Request<Body>| {
-            for changes in verified
-                .map(|verified| &verified.0)
-                .into_iter()
-                .chain(&changes)
-            {
+            if let Some(verified) = verified {
+                verified.add_to(request.headers_mut());
+            }
+            if let Some(changes) = &changes {
                 changes.apply_to_request(request.headers_mut());
             }
         };
@@ -197,7 +193,7 @@ impl Route {
         // A gRPC stream can take any time until its first message.
         let is_timed = protocol == Protocol::Http && settings.timeout.is_none();
         let timeout = is_timed.then_some(options.response_timeout);
-        let upload = body::for_service(request, copy, timeout)?;
+        let upload = body::for_service(request, copy, timeout, self.shared.vouchers.as_ref())?;
         let deadline = timeout
             .filter(|_| upload.is_none())
             .map(|timeout| ResponseDeadline(Instant::now() + timeout));

@@ -44,7 +44,7 @@ impl UpstreamClient {
     }
 
     /// Sends a request with the protocol of the client.
-    pub(super) async fn send(
+    pub(in crate::routing) async fn send(
         &self,
         request: &mut Request<Body>,
         protocol: Protocol,

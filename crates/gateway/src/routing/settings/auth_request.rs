@@ -8,10 +8,11 @@ use serde::{
     Deserialize, Deserializer,
     de::{Error, MapAccess, Unexpected, Visitor, value::MapAccessDeserializer},
 };
+use url::form_urlencoded;
 
 use super::{
-    Address,
-    parsed::{Parsed, ParsedList, invalid},
+    Address, BaseUrl,
+    parsed::{FromText, Parsed, ParsedList, invalid},
     servers::{Trust, Urls},
 };
 
@@ -25,6 +26,39 @@ pub(in crate::routing) struct AuthRequest {
     pub(in crate::routing) headers: Vec<HeaderName>,
     /// Whether all clients get the body of a refusal. Otherwise, only browsers get a page.
     pub(in crate::routing) passes_body: bool,
+    pub(in crate::routing) login: Option<Login>,
+}
+
+/// Where a browser without a session is sent.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::routing) struct Login(String);
+
+impl Login {
+    /// `url` and `uri` are those of the refused request.
+    pub(in crate::routing) fn location(&self, url: &str, uri: &str) -> String {
+        let encode =
+            |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
+        self.0
+            .replace("{url}", &encode(url))
+            .replace("{uri}", &encode(uri))
+    }
+}
+
+impl FromText for Login {
+    const EXPECTED: &'static str = "a percent-encoded path or URL, with {uri} or {url} only in its \
+        query, such as /oauth2/start?rd={uri}";
+
+    fn from_text(text: &str) -> Option<Self> {
+        let login = Self(text.to_owned());
+        let example = login.location("", "");
+        let before_query = text.split('?').next()?;
+        let is_path = text.starts_with('/') && !text.starts_with("//");
+        let is_valid = (is_path || BaseUrl::split(before_query).is_some())
+            && !before_query.contains('{')
+            && !example.contains(['{', '}', '$'])
+            && example.bytes().all(|byte| byte.is_ascii_graphic());
+        is_valid.then_some(login)
+    }
 }
 
 /// The setting as it is written.
@@ -50,6 +84,7 @@ struct Fields {
     protocol: Option<String>,
     #[serde(default)]
     pass_body: bool,
+    login: Option<Parsed<Login>>,
 }
 
 impl Fields {
@@ -91,6 +126,7 @@ impl Fields {
                 .ok_or("a `path` with a leading slash and no placeholders, such as /check")?,
             headers: self.headers.0,
             passes_body: self.pass_body,
+            login: self.login.map(|Parsed(login)| login),
         })
     }
 }

@@ -520,7 +520,6 @@ impl<'de> Deserialize<'de> for RouteSettings {
             check,
             path: path.clone(),
             auth_request: fields.auth_request,
-            reserved_headers: Vec::new(),
             networks: Networks {
                 allow: fields.allow.0,
                 deny: fields.deny.0,

@@ -134,13 +134,15 @@ impl HeaderChanges<HeaderValue> {
     }
 
     pub(in crate::routing) fn apply_to_request(&self, headers: &mut HeaderMap) {
-        // Some frameworks read `x_role` as `x-role`, so a client could still set a replaced header.
+        // Some frameworks read `x_role` and `x.role` as `x-role`, so a client could still set a replaced
+        // header.
         let is_alias = |name: &&HeaderName| {
-            name.as_str().contains('_')
+            let name = name.as_str();
+            name.contains(['_', '.'])
                 && self
                     .removed
                     .iter()
-                    .any(|removed| removed == &*name.as_str().replace('_', "-"))
+                    .any(|removed| removed == &*name.replace(['_', '.'], "-"))
         };
         for alias in Vec::from_iter(headers.keys().filter(is_alias).cloned()) {
             headers.remove(alias);

@@ -10,7 +10,7 @@ use std::{
 use catena_app::auth::is_broad;
 use catena_middleware::path::{CheckedRules, ListedRule, ScopeIndex};
 use catena_util::de::invalid;
-use http::{HeaderName, header};
+use http::HeaderName;
 use serde::{
     Deserialize, Deserializer,
     de::{SeqAccess, Visitor, value::SeqAccessDeserializer},
@@ -193,47 +193,6 @@ fn warn_about_several_writers(routes: &mut [RouteSettings]) {
     }
 }
 
-/// Gives each route the `headers` of those with an `auth-request` that it escapes, or whose upstream it shares.
-fn reserve_headers(routes: &mut [RouteSettings]) {
-    let guarded = routes.iter().filter(|route| route.auth_request().is_some());
-    for other in Vec::from_iter(guarded.cloned()) {
-        let set = other
-            .auth_request()
-            .into_iter()
-            .flat_map(|request| &request.headers);
-        let names = Vec::from_iter(set.flat_map(reserved_names));
-        for route in routes.iter_mut() {
-            if !route.target.may_share_instances(&other.target) && !route.escapes(&other) {
-                continue;
-            }
-            for name in &names {
-                if !route.reserved_headers.contains(name) {
-                    route.reserved_headers.push(name.clone());
-                }
-            }
-        }
-    }
-}
-
-/// The names under which a client could send a header. A `grpc` route removes `grpc-metadata-`.
-fn reserved_names(name: &HeaderName) -> Vec<HeaderName> {
-    // An upstream verifies these itself, and its other routes need the client's.
-    let is_credential = |name: &HeaderName| [header::AUTHORIZATION, header::COOKIE].contains(name);
-    if is_credential(name) {
-        return Vec::new();
-    }
-
-    let plain = name
-        .as_str()
-        .trim_start_matches("grpc-metadata-")
-        .replace('_', "-");
-    [format!("grpc-metadata-{plain}"), plain]
-        .iter()
-        .filter_map(|name| name.parse().ok())
-        .filter(|name| !is_credential(name))
-        .collect()
-}
-
 /// Finds different upstreams with one name, which would share their circuit breakers.
 fn warn_about_shared_names(routes: &mut [RouteSettings]) {
     // `None` stands for a service in the registry.
@@ -297,7 +256,6 @@ impl<'de> Visitor<'de> for RoutesVisitor {
         }
 
         warn_about_several_writers(&mut routes);
-        reserve_headers(&mut routes);
         warn_about_shared_hosts(&mut routes);
         warn_about_shared_names(&mut routes);
         warn_about_lost_restrictions(&mut routes);

@@ -1,6 +1,6 @@
 //! [`RouteSettings`]: the settings of one route.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use catena_middleware::{
     chain::RouteRules,
@@ -9,13 +9,13 @@ use catena_middleware::{
 };
 use catena_registry::{Scheme, ServiceName};
 use catena_transcode::CallRules;
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::{
-    AuthRequest, Conditions, Servers, Target, Template, auth_request::AuthRequestSetting,
+    Address, AuthRequest, Conditions, Servers, Target, Template, auth_request::AuthRequestSetting,
     header_changes::HeaderChanges, networks::Networks, rewrite::Rewrite,
 };
-use crate::routing::{files::Folder, reply::Reply};
+use crate::routing::{files::Folder, reply::Reply, shared_caches};
 
 /// The settings of one route.
 #[derive(Clone, Debug)]
@@ -26,8 +26,6 @@ pub struct RouteSettings {
     pub(in crate::routing) conditions: Conditions,
     pub(in crate::routing) networks: Networks,
     pub(super) auth_request: AuthRequestSetting,
-    /// The headers that the upstream trusts, because the `auth-request` of another route sets them.
-    pub(super) reserved_headers: Vec<HeaderName>,
     pub(in crate::routing) target: Target,
     /// The protocol that the instances speak, whatever they have registered.
     pub(in crate::routing) protocol: Option<Scheme>,
@@ -117,10 +115,17 @@ impl RouteSettings {
         }
     }
 
-    /// The removal of the headers that only the `auth-request` of another route may set.
-    pub(in crate::routing) fn reserved_headers(&self) -> Option<HeaderChanges<HeaderValue>> {
-        let names = &self.reserved_headers;
-        (!names.is_empty()).then(|| HeaderChanges::copying(names, &HeaderMap::new()))
+    /// The upstreams that get its requests, or copies of them.
+    pub(in crate::routing) fn upstreams(&self) -> HashSet<Address> {
+        let names = self.target.service_names().into_iter();
+        let services = names.filter_map(|name| ServiceName::lenient(name).ok());
+        let services = services.chain(self.mirror.clone());
+
+        let mut upstreams = HashSet::from_iter(services.map(|name| Address::Service(name, None)));
+        if let Target::Url(servers) = &self.target {
+            upstreams.insert(Address::Url(servers.clone()));
+        }
+        upstreams
     }
 
     pub(in crate::routing) fn is_catch_all(&self) -> bool {
@@ -242,8 +247,17 @@ impl ListedRule for RouteSettings {
 
 impl ConfiguredRoute for RouteSettings {
     fn finish(&self, status: StatusCode, headers: &mut HeaderMap) {
+        let is_protected = self.auth_request().is_some();
+        if is_protected {
+            shared_caches::forbid(headers);
+        }
         if let Some(changes) = &self.response_headers {
             changes.apply_to_response(status, headers);
+
+            // A lifetime alone is meant for browsers.
+            if is_protected && !shared_caches::are_named(headers) {
+                shared_caches::forbid(headers);
+            }
         }
     }
 }

@@ -46,7 +46,7 @@ impl Target {
     }
 
     /// Like [`overlaps`](Self::overlaps), but `shop` can also be the short name of `/company/shop/v1`.
-    pub(super) fn may_share_instances(&self, other: &Self) -> bool {
+    pub(in crate::routing) fn may_share_instances(&self, other: &Self) -> bool {
         let is_part = |short: &str, long: &str| long.split('/').any(|part| part == short);
         let others = other.service_names();
         let has_alias = |own: &&str| {
@@ -203,6 +203,10 @@ pub(in crate::routing) struct BaseUrl(Endpoint);
 impl BaseUrl {
     pub(super) fn is_secure(&self) -> bool {
         self.0.scheme.is_secure()
+    }
+
+    pub(in crate::routing) fn endpoint(&self) -> &Endpoint {
+        &self.0
     }
 
     /// The address for HTTP and for gRPC requests.
