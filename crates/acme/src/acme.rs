@@ -68,6 +68,8 @@ pub struct Options<'a> {
     pub trust: Option<Trust>,
     /// For a CA that requires external account binding.
     pub binding: Option<Binding>,
+    /// The email address that the CA gets as the contact of the account.
+    pub email: Option<String>,
     /// Seals the private keys.
     pub keyring: Keyring,
 }
@@ -89,6 +91,7 @@ impl Acme {
             directory,
             trust,
             binding,
+            email,
             keyring,
         } = options;
 
@@ -103,7 +106,7 @@ impl Acme {
 
         Ok(Arc::new(Self {
             view: View::new(records),
-            issuer: issuer(web, directory, binding),
+            issuer: issuer(web, directory, binding, email),
             hosts: Mutex::default(),
         }))
     }
@@ -231,6 +234,11 @@ impl Acme {
 }
 
 #[cfg(not(feature = "client"))]
-fn issuer(_web: WebClient, _directory: String, _binding: Option<Binding>) -> Issuer {
+fn issuer(
+    _web: WebClient,
+    _directory: String,
+    _binding: Option<Binding>,
+    _email: Option<String>,
+) -> Issuer {
     Box::new(|_renewal| Box::pin(async { Err(Error::NoFeature) }))
 }

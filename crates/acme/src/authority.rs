@@ -26,15 +26,29 @@ use crate::{
 const ERROR_BYTES_MAX: usize = 500;
 
 /// `directory` is the URL of the CA.
-pub(crate) fn issuer(web: WebClient, directory: String, binding: Option<Binding>) -> Issuer {
+pub(crate) fn issuer(
+    web: WebClient,
+    directory: String,
+    binding: Option<Binding>,
+    email: Option<String>,
+) -> Issuer {
+    let contact = email.map(|email| format!("mailto:{email}"));
     Box::new(move |renewal| {
         let client = Client {
             web: web.clone(),
             retry_after: Arc::default(),
         };
-        let (directory, binding) = (directory.clone(), binding.clone());
+        let (directory, binding, contact) = (directory.clone(), binding.clone(), contact.clone());
         Box::pin(async move {
-            let result = match open_account(&client, directory, binding, renewal).await {
+            let result = match open_account(
+                &client,
+                directory,
+                binding,
+                contact.as_deref(),
+                renewal,
+            )
+            .await
+            {
                 Ok(account) => order(account, renewal).await,
                 Err(error) => Err(error),
             };
@@ -64,6 +78,7 @@ async fn open_account(
     client: &Client,
     directory: String,
     binding: Option<Binding>,
+    contact: Option<&str>,
     renewal: &Renewal<'_>,
 ) -> Result<Account> {
     let key_pair = renewal.records.account_key().await?;
@@ -74,14 +89,22 @@ async fn open_account(
         .create_from_key((key, key_pair.into()), directory.clone())
         .await;
     let binding = match (opened, binding) {
-        (Ok((account, _credentials)), _) => return Ok(account),
+        (Ok((account, _credentials)), _) => {
+            // The account can be older than the setting. A certificate matters more than its contact.
+            if contact.is_some()
+                && let Err(error) = account.update_contacts(contact.as_slice()).await
+            {
+                tracing::warn!(%error, "the CA has not accepted --gateway-acme-email");
+            }
+            return Ok(account);
+        }
         (Err(CaError::Api(_)), Some(Binding { id, key })) => ExternalAccountKey::new(id, &key),
         (Err(error), _) => return Err(error.into()),
     };
 
     // The library binds only keys that it has generated. Some CAs accept a binding only once.
     let terms = NewAccount {
-        contact: &[],
+        contact: contact.as_slice(),
         terms_of_service_agreed: true,
         only_return_existing: false,
     };

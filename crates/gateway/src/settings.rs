@@ -182,6 +182,14 @@ pub(crate) const ACME_EAB: TypedKey<Option<String>> = Key::new(
 )
 .typed();
 
+pub(crate) const ACME_EMAIL: TypedKey<Option<String>> = Key::new(
+    "acme-email",
+    "ADDRESS",
+    "Email address for the account at the CA in --gateway-acme; some CAs require one",
+)
+.parse(email_address)
+.typed();
+
 pub(crate) const REDIRECT_LISTEN: TypedKey<Option<String>> = Key::new(
     "redirect-listen",
     "HOST:PORT",
@@ -256,7 +264,7 @@ const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration(
 
 pub(crate) const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
 
-pub(crate) const SETTINGS: [Key; 30] = [
+pub(crate) const SETTINGS: [Key; 31] = [
     BUILT_IN,
     START_PAGE.key,
     TLS_CERT.key,
@@ -265,6 +273,7 @@ pub(crate) const SETTINGS: [Key; 30] = [
     ACME.key,
     ACME_CA.key,
     ACME_EAB.key,
+    ACME_EMAIL.key,
     REDIRECT_LISTEN.key,
     FOLDERS.key,
     ACCESS_LOG.key,
@@ -295,6 +304,22 @@ fn redis_url(text: &str) -> Result<String, String> {
         checked.map_err(|error| error.to_string())?;
     }
     Ok(text.to_owned())
+}
+
+fn email_address(text: &str) -> Result<String, String> {
+    // The address becomes a part of a `mailto:` URL.
+    let is_plain = |part: &str| {
+        !part.is_empty()
+            && part
+                .chars()
+                .all(|c| c.is_ascii_graphic() && !"@,?:<>".contains(c))
+    };
+    let address = text.strip_prefix("mailto:").unwrap_or(text);
+    match address.split_once('@') {
+        Some((name, domain)) if is_plain(name) && is_plain(domain) => Ok(address.to_owned()),
+        None if text.is_empty() => Ok(String::new()),
+        Some(_) | None => Err("expected one email address, such as admin@example.com".to_owned()),
+    }
 }
 
 fn optional_address(text: &str) -> Result<String, String> {

@@ -11,7 +11,9 @@ use catena_config::Keyring;
 use catena_middleware::serve::{MoreCertificates, ServerTls, ServerTlsFiles};
 use catena_tls::{ServerCertificates, Trust};
 
-use crate::settings::{ACME, ACME_CA, ACME_EAB, REDIRECT_LISTEN, TLS_CERT, TLS_CLIENT_CA, TLS_KEY};
+use crate::settings::{
+    ACME, ACME_CA, ACME_EAB, ACME_EMAIL, REDIRECT_LISTEN, TLS_CERT, TLS_CLIENT_CA, TLS_KEY,
+};
 
 /// The certificates of a gateway. Without files of its own, it also presents that of `--tls-cert`.
 #[derive(Clone)]
@@ -38,6 +40,9 @@ impl Certificates {
         }
         if binding(settings)?.is_some() && !has_acme {
             return Err("--gateway-acme-eab has no effect without --gateway-acme".to_owned());
+        }
+        if settings.get(&ACME_EMAIL).is_some() && !has_acme {
+            return Err("--gateway-acme-email has no effect without --gateway-acme".to_owned());
         }
         if has_acme && keyring.ids().next().is_none() {
             return Err(format!(
@@ -69,6 +74,7 @@ impl Certificates {
             directory,
             trust: trust(settings)?,
             binding: binding(settings)?,
+            email: settings.get(&ACME_EMAIL),
             keyring: context.keyring().clone(),
         })
         .map_err(|error| error.to_string())?;
