@@ -176,7 +176,23 @@ impl<'a> ReadView<'a> {
         request: &pb::RangeRequest,
         found: FoundKey<'_>,
     ) -> Result<KeyValue, Fatal> {
-        // Even `keys_only` needs the record, because the index does not contain the lease.
+        // The index does not contain the lease, but most keys with large values have never had one.
+        let has_had_lease = || {
+            self.index
+                .history(found.key)
+                .is_none_or(KeyHistory::has_had_lease)
+        };
+        if request.keys_only && !has_had_lease() {
+            let pair = KeyValueView {
+                key: Bytes::copy_from_slice(found.key),
+                create_revision: found.key_version.create,
+                mod_revision: found.key_version.main,
+                version: found.key_version.version,
+                ..KeyValueView::default()
+            };
+            return Ok(pair.encode());
+        }
+
         let kv = match found.kv {
             Some(kv) => kv,
             None => self.record(found.key_version)?,

@@ -112,10 +112,16 @@ impl<'a> WriteTxn<'a> {
             _ => KeyValueView::default(),
         };
 
+        let lease = if request.ignore_lease {
+            kept.lease
+        } else {
+            request.lease
+        };
+
         let revision = self.next_revision();
-        let (key, key_version) = self
-            .index
-            .put(&request.key, revision.main, revision.sub as u32);
+        let (key, key_version) =
+            self.index
+                .put(&request.key, revision.main, revision.sub as u32, lease != 0);
         let pair = KeyValueView {
             key: request.key.clone(),
             create_revision: key_version.create,
@@ -125,10 +131,7 @@ impl<'a> WriteTxn<'a> {
                 true => kept.value,
                 false => request.value.clone(),
             },
-            lease: match request.ignore_lease {
-                true => kept.lease,
-                false => request.lease,
-            },
+            lease,
         };
 
         self.record(revision, key, EventType::Put, pair.encode(), pair.lease);

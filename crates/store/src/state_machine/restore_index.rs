@@ -219,7 +219,7 @@ impl IndexRestorer {
                 0 => drop(self.attachments.remove(key)),
                 lease => drop(
                     self.index
-                        .key(key)
+                        .note_lease(key)
                         .map(|key| self.attachments.insert(key, lease)),
                 ),
             }

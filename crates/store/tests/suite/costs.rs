@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use catena_api::{
-    EventType,
+    EventType, KeyValue, KeyValueView,
     etcd::etcdserverpb::{self as pb, range_request::SortOrder, request_op::Request as Op},
 };
 use catena_store::{DeliveryKind, Options, ReadCost, ReadMeter, Request};
@@ -348,6 +348,65 @@ fn reads_stop_at_their_limit() {
             );
             assert!(meter.spent().keys - 1 <= limit.keys);
             assert!(meter.spent().records <= 101);
+        }
+    }
+}
+
+/// F2
+#[test]
+fn list_of_keys_reads_only_the_records_of_keys_with_a_lease() {
+    const LEASE: i64 = 7;
+    const LEASED: usize = 10;
+
+    for seed in SEEDS {
+        let mut store = OldStore::new(seed);
+        store.member.apply(requests::grant(LEASE, 60)).unwrap();
+        let first = store.revision();
+        for round in 0..200 {
+            // Some of these keys are new, and some lose their lease again.
+            let number = KEYS - LEASED / 2 + store.random.random_range(0..LEASED);
+            let put = pb::PutRequest {
+                lease: if store.random.random() { LEASE } else { 0 },
+                ..requests::put(&key(number), "value")
+            };
+            store.member.apply(Request::Put(put)).unwrap();
+
+            if round == 100 {
+                store.member.apply(requests::compact(first + 50)).unwrap();
+                store.member.flush();
+                if seed % 2 == 1 {
+                    store.member.restart();
+                }
+            }
+        }
+
+        for revision in (first + 50..=store.revision()).step_by(25) {
+            let (reader, meter) = (store.member.reader(), unlimited());
+            let mut request = pb::RangeRequest {
+                revision,
+                ..requests::range("0", "1")
+            };
+            let (whole, _) = reader
+                .range_within(&request, &unlimited())
+                .unwrap()
+                .unwrap();
+            request.keys_only = true;
+            let (keys, _) = reader.range_within(&request, &meter).unwrap().unwrap();
+
+            let without_value = |kv: &KeyValue| {
+                KeyValueView {
+                    value: Bytes::new(),
+                    ..kv.view()
+                }
+                .encode()
+            };
+            let expected = Vec::from_iter(whole.kvs.iter().map(without_value));
+            assert!(keys.kvs == expected, "wrong pairs at revision {revision}");
+            assert!(
+                meter.spent().records <= LEASED,
+                "too much work: {:?}",
+                meter.spent()
+            );
         }
     }
 }

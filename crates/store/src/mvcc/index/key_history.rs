@@ -19,7 +19,7 @@ use std::{
     iter,
     sync::{
         Arc,
-        atomic::{AtomicI32, AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering},
     },
 };
 
@@ -43,6 +43,8 @@ pub(crate) struct KeyHistory {
     /// Main revisions of the versions in the slots, counted so that `main` is 1. They are filled from
     /// the front, each written once. 0 marks a free slot, a negative number a tombstone.
     mains: [AtomicI32; SLOTS],
+    /// Whether any version may have a lease. It is set before a snapshot has that version.
+    has_had_lease: AtomicBool,
 }
 
 /// The result of a compaction of a history.
@@ -70,6 +72,7 @@ impl KeyHistory {
             sub: first.sub,
             subs: Default::default(),
             mains: Default::default(),
+            has_had_lease: AtomicBool::new(false),
         }
     }
 
@@ -107,6 +110,22 @@ impl KeyHistory {
             Some(PackedVersions::append(self.older.clone(), unpacked)),
             key_version,
         )
+        .with_lease_if(self.has_had_lease())
+    }
+
+    /// Whether any version may have a lease. If not, the index has all of a pair except its value.
+    pub(crate) fn has_had_lease(&self) -> bool {
+        self.has_had_lease.load(Ordering::Relaxed)
+    }
+
+    /// Records that the next version has a lease. Only the writer may call this.
+    pub(super) fn note_lease(&self) {
+        self.has_had_lease.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn with_lease_if(mut self, has_lease: bool) -> Self {
+        *self.has_had_lease.get_mut() = has_lease;
+        self
     }
 
     /// The newest version. Only the writer may call this: readers look for a version at their
@@ -247,7 +266,10 @@ impl KeyHistory {
             .take_while(|key_version| key_version.main > main);
         let mut left: Vec<KeyVersion> = newer.chain(kept).collect();
         left.reverse();
-        KeyHistory::from_versions(left).map_or(CompactedHistory::Empty, CompactedHistory::Reduced)
+        match KeyHistory::from_versions(left) {
+            Some(history) => CompactedHistory::Reduced(history.with_lease_if(self.has_had_lease())),
+            None => CompactedHistory::Empty,
+        }
     }
 }
 

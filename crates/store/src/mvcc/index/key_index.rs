@@ -2,7 +2,7 @@
 
 use std::{ops::Bound, sync::Arc};
 
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use imbl::OrdMap;
 
 use super::{
@@ -31,6 +31,8 @@ pub(crate) struct KeyIndex {
 #[derive(Default)]
 pub(crate) struct IndexBuilder {
     keys: HashMap<Key, Vec<KeyVersion>>,
+    /// The keys of which a version has a lease.
+    leased: HashSet<Key>,
 }
 
 impl IndexBuilder {
@@ -42,9 +44,11 @@ impl IndexBuilder {
         }
     }
 
-    /// The shared form of a key that was added before.
-    pub(crate) fn key(&self, key: &[u8]) -> Option<Key> {
-        self.keys.get_key_value(key).map(|(key, _)| key.clone())
+    /// Records that a version of a key has a lease. Returns the shared form of the key, if it was added.
+    pub(crate) fn note_lease(&mut self, key: &[u8]) -> Option<Key> {
+        let (shared, _) = self.keys.get_key_value(key)?;
+        self.leased.insert(shared.clone());
+        Some(shared.clone())
     }
 
     /// Creates the index.
@@ -53,7 +57,8 @@ impl IndexBuilder {
         let skipped = shared_prefix_bytes(self.keys.keys());
         let keys = self.keys.into_iter().filter_map(|(key, versions)| {
             live_count += usize::from(!versions.last()?.is_tombstone());
-            let history = Arc::new(KeyHistory::from_versions(versions)?);
+            let history = KeyHistory::from_versions(versions)?;
+            let history = Arc::new(history.with_lease_if(self.leased.contains(&key)));
             Some((abbreviate(&key[skipped..]), key, history))
         });
         let mut keys: Vec<_> = keys.collect();
@@ -84,12 +89,24 @@ fn abbreviate(key: &[u8]) -> u128 {
 
 impl KeyIndex {
     /// Adds a put. Returns the shared key and the new version.
-    pub(crate) fn put(&mut self, key: &[u8], main: i64, sub: u32) -> (Key, KeyVersion) {
+    pub(crate) fn put(
+        &mut self,
+        key: &[u8],
+        main: i64,
+        sub: u32,
+        has_lease: bool,
+    ) -> (Key, KeyVersion) {
         let Some((shared, history)) = self.keys.get_key_value(key) else {
             let first = KeyVersion::created(main, sub);
             self.live_count += 1;
-            return (self.insert(key, first), first);
+            return (
+                self.insert(key, KeyHistory::new(first).with_lease_if(has_lease)),
+                first,
+            );
         };
+        if has_lease {
+            history.note_lease();
+        }
         let newest = history.newest();
         self.live_count += usize::from(newest.is_tombstone());
         let key_version = newest.next_put(main, sub);
@@ -107,7 +124,7 @@ impl KeyIndex {
                 self.live_count -= usize::from(!history.newest().is_tombstone());
                 self.append(shared.clone(), &history.clone(), key_version)
             }
-            None => self.insert(key, key_version),
+            None => self.insert(key, KeyHistory::new(key_version)),
         };
     }
 
@@ -119,10 +136,9 @@ impl KeyIndex {
         shared
     }
 
-    fn insert(&mut self, key: &[u8], first: KeyVersion) -> Key {
+    fn insert(&mut self, key: &[u8], history: KeyHistory) -> Key {
         let shared = Key::from(key);
-        let history = Arc::new(KeyHistory::new(first));
-        self.keys.insert(shared.clone(), history);
+        self.keys.insert(shared.clone(), Arc::new(history));
         shared
     }
 
