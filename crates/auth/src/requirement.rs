@@ -171,6 +171,17 @@ impl Requirement {
         }
     }
 
+    /// Who may send the request, without the reasons.
+    #[doc(hidden)]
+    pub fn summary(&self) -> String {
+        let scopes: Vec<_> = self.scopes.iter().map(|scopes| one_of(scopes)).collect();
+        match (self.needs_token, scopes.is_empty()) {
+            (false, _) => "anyone, without a token".to_owned(),
+            (true, true) => "any valid token".to_owned(),
+            (true, false) => format!("a token with {}", scopes.join(", and ")),
+        }
+    }
+
     /// Fails if a token lacks a scope.
     pub fn check(&self, identity: &Identity) -> Result<()> {
         let is_met = |scopes: &[String]| scopes.iter().any(|scope| identity.has_scope(scope));
@@ -188,12 +199,7 @@ fn one_of(scopes: &[String]) -> String {
 /// Who may send the request, and an indented line for each reason.
 impl Display for Requirement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scopes: Vec<_> = self.scopes.iter().map(|scopes| one_of(scopes)).collect();
-        match (self.needs_token, scopes.is_empty()) {
-            (false, _) => f.write_str("anyone, without a token")?,
-            (true, true) => f.write_str("any valid token")?,
-            (true, false) => write!(f, "a token with {}", scopes.join(", and "))?,
-        }
+        f.write_str(&self.summary())?;
         let mut reasons = self.reasons.iter().flatten();
         reasons.try_for_each(|reason| write!(f, "\n  {reason}"))
     }

@@ -1,16 +1,23 @@
-//! `catena routes`: prints the routes of the gateways, who may call them, and the order of the middleware.
+//! `catena routes`: prints the routes of the gateways with their states, or explains one request.
 
-use std::{borrow::Cow, process::ExitCode};
+use std::{collections::BTreeSet, net::IpAddr, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use axum::http::Request;
-use catena_app::{AuthSource, auth::AuthSettings, module::Offer};
+use catena_app::{
+    App, AuthSource, Settings,
+    auth::AuthSettings,
+    module::{Module, Offer},
+};
+use catena_client::Kv;
+use catena_collector::{Client, health::failing_settings};
 use catena_ctl::AUTH_VARIABLE;
 use catena_gateway::{
-    GatewayModule, STEPS, annotated_routes, explain_access,
-    routes::{Group, TABLE, matches},
-    routing::{RouteRow, RoutingSettings},
+    GatewayModule, STEPS,
+    routing::survey::{Explanation, ListedRoute, Outcome, Setup, Survey, describe_request},
 };
+use catena_text::printable;
+use tokio::time::timeout;
 
 use super::{
     documents, read_values,
@@ -20,22 +27,22 @@ use super::{
 };
 use crate::modules;
 
-/// The target of the routes that the gateway answers itself.
-const BUILT_IN: &str = "built in";
+/// The time for the collector to say what the gateways have reported.
+const COLLECTOR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The beginnings of paths that the gateway serves only with a flag.
-const FLAGS: [(&str, &str); 3] = [
-    ("/nacos/", "--gateway-nacos"),
-    ("/auth/", "--auth"),
-    ("/.well-known/", "--auth"),
+const TITLES: [&str; 8] = [
+    "METHOD", "HOST", "PATH", "IF", "TARGET", "WEIGHT", "STATE", "WHO",
 ];
+
+const NO_AUTH: &str =
+    "This assumes gateways without --auth; if they have it, give this command the same flag";
 
 /// Arguments of `catena routes`.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct RoutesOptions {
     #[command(flatten)]
     run: RunOptions,
-    /// Show only the route that gets requests for this path, who may call it, and which rule decides
+    /// Explain one request for this path or URL: its route, each restriction, and the result
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
     /// Method of the request for --path
@@ -47,6 +54,9 @@ pub(crate) struct RoutesOptions {
     /// Header of the request for --path; can be given several times
     #[arg(long = "header", value_name = "NAME: VALUE", requires = "path")]
     headers: Vec<String>,
+    /// IP address of the client that sends the request for --path
+    #[arg(long, value_name = "ADDRESS", requires = "path")]
+    client: Option<IpAddr>,
 }
 
 /// Prints the routes.
@@ -54,105 +64,163 @@ pub(crate) fn main(options: &RoutesOptions) -> Result<ExitCode> {
     let mut values = read_values(&options.run)?;
     values.default_to_local_services();
     let settings = values.settings()?;
-    let (routes, rejected) = read_routes(&settings)?;
-    let unused = read_unused(&settings)?;
-    match &options.path {
-        Some(path) => print_route(&routes, options.request(path)?, &settings, &unused)?,
-        None => print_all(&routes, &unused),
-    }
-    for line in rejected {
-        crate::print(&line);
-    }
+
+    let headers = Vec::from_iter(options.headers.iter().map(String::as_str));
+    let host = options.host.as_deref();
+    let request = options
+        .path
+        .as_ref()
+        .map(|path| describe_request(&options.method, path, host, &headers, options.client));
+    let request = request.transpose().map_err(anyhow::Error::msg)?;
+
+    print(&settings, request)?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_all(routes: &RoutingSettings, unused: &[&str]) {
-    let mut rows = configured(routes.rows());
-    rows.extend(built_in(unused));
-    crate::print(table(&with_titles(rows)).trim_end());
-    crate::print("\nSteps of a request, in their order:");
-    let order = STEPS.map(|(step, effect)| [format!("  {step}"), effect.to_owned()]);
-    crate::print(table(&order).trim_end());
-}
+#[tokio::main(flavor = "current_thread")]
+async fn print(settings: &RunSettings, request: Option<Request<()>>) -> Result<()> {
+    let read = documents::read(
+        &GatewayModule,
+        settings,
+        "this command",
+        GatewayModule::read_tables,
+    );
+    let stored = read.await?.context("the gateway follows no documents")?;
 
-/// Prints the route that gets a request, and who may send it.
-fn print_route(
-    routes: &RoutingSettings,
-    request: Request<()>,
-    settings: &RunSettings,
-    unused: &[&str],
-) -> Result<()> {
-    let auth = read_auth(settings)?;
-    let mut served = vec![
-        Group::Config,
-        Group::Login,
-        Group::Process,
-        Group::Documentation,
-        Group::Jobs,
-    ];
-    if settings.values.text("gateway.nacos") == "true" {
-        served.push(Group::Nacos);
-    }
+    let (_store, kv) = Store::open_running(&settings.store, "this command").await?;
+    let namespace = settings.values.text("namespace");
+    let client_settings = Settings::new("catena")
+        .namespace(namespace)
+        .services_ca(settings.values.text("services-ca"));
+    let app = App::with_store(kv.clone(), client_settings)?;
 
-    let route = routes.find(&request);
-    let route = route.filter(|route| !route.yields(&request, &served, auth.as_ref()));
-    let (method, path) = (request.method().as_str(), request.uri().path());
-    let applies = |[of_route, _, pattern, ..]: &[String; 6]| {
-        (of_route == method || (of_route == "GET" && method == "HEAD")) && matches(pattern, path)
-    };
-    let rows = match route {
-        Some(route) => configured(route.rows()),
-        None if routes.hides_built_in(&request, &served) => Vec::new(),
-        None => built_in(unused).filter(applies).collect(),
-    };
-
-    let Some([.., target, _]) = rows.first().cloned() else {
-        crate::print(&format!("no route for {method} {path}"));
-        if !request.headers().contains_key("host")
-            && routes.rows().iter().any(|row| row.host != "*")
-        {
-            crate::print_to_stderr("some routes apply only with --host");
-        }
-        return Ok(());
-    };
-    crate::print(table(&with_titles(rows)).trim_end());
-
-    if let Some(route) = route {
-        for line in routes.explain_restrictions(route, request.clone())? {
-            crate::print(&format!("Restricted, whatever the token: {line}"));
+    let offered = read_offered(settings, &*kv).await;
+    let setup = Setup::new(
+        &settings.values,
+        &offered,
+        read_auth(settings, kv.clone()).await?,
+    );
+    let tables = stored.documents.tables.clone();
+    let has_folders = tables.routes.has_folders();
+    let mut survey = Survey::new(tables, setup, app.registry());
+    if has_folders {
+        let processes = timeout(COLLECTOR_TIMEOUT, Client::new(&app).processes()).await;
+        let processes = processes.ok().and_then(Result::ok).unwrap_or_default();
+        match failing_settings(&processes, GatewayModule.name()) {
+            Some(failing) => survey.set_failing_settings(failing),
+            None => survey.read_failing_settings(kv, namespace).await,
         }
     }
 
-    let Some(auth) = auth else {
-        crate::print_to_stderr(
-            "Who may call it: anyone, unless the gateways have --auth; if so, give this command the same flag",
-        );
-        return Ok(());
-    };
-
-    let is_annotated = route.is_none() && target != BUILT_IN;
-    let grpc_method = target.rsplit(' ').next().filter(|_| is_annotated);
-    if request.uri().host().is_none() && !request.headers().contains_key("host") {
-        crate::print_to_stderr(format_args!(
-            "this is for {method} without a host; other routes and rules can apply with --method and --host"
-        ));
+    match request {
+        Some(request) => {
+            let name = format!("{} {}", request.method(), request.uri().path());
+            print_explanation(&name, &survey.explain(request).await);
+        }
+        None => print_all(&survey).await,
     }
-
-    let required = explain_access(request, route, grpc_method, &auth)?;
-    crate::print(&format!("\nWho may call it: {required}"));
+    for line in stored.rejected {
+        crate::print(&line);
+    }
     Ok(())
 }
 
+async fn print_all(survey: &Survey) {
+    let routes = survey.list().await;
+    crate::print(&route_table(&routes));
+
+    let causes = routes
+        .iter()
+        .map(|route| route.summary.state.cause().to_owned());
+    let closed = survey.closed_sites().into_iter();
+    let closed = closed.map(|hosts| format!("the site for {hosts} is in maintenance"));
+    let problems = BTreeSet::from_iter(causes.chain(closed).filter(|cause| !cause.is_empty()));
+    print_list("Why routes do not serve:", problems);
+    print_list("Warnings:", survey.warnings());
+
+    crate::print("\nSteps of a request, in their order:");
+    let order = STEPS.map(|(step, effect)| [format!("  {step}"), effect.to_owned()]);
+    crate::print(table(&order).trim_end());
+
+    if !survey.has_authentication() {
+        crate::print_to_stderr(NO_AUTH);
+    }
+}
+
+/// An empty line separates the hosts, and the built-in routes.
+fn route_table(routes: &[ListedRoute]) -> String {
+    let mut rows = vec![TITLES.map(str::to_owned)];
+    for (index, route) in routes.iter().enumerate() {
+        let previous = routes[..index].last();
+        if previous
+            .is_some_and(|other| other.host != route.host || other.is_built_in != route.is_built_in)
+        {
+            rows.push(Default::default());
+        }
+
+        for row in route.rows.iter().cloned() {
+            let (state, callers) = (
+                route.summary.state.to_string(),
+                route.summary.callers.clone(),
+            );
+            rows.push([
+                row.methods,
+                row.host,
+                row.path,
+                row.conditions,
+                row.target,
+                row.weight,
+                state,
+                callers,
+            ]);
+        }
+    }
+    table(&rows).trim_end().to_owned()
+}
+
+fn print_explanation(request: &str, explanation: &Explanation) {
+    match (&explanation.route, &explanation.outcome) {
+        (Some(route), _) => crate::print(&route_table(std::slice::from_ref(route))),
+        (None, Outcome::Served(_)) => {}
+        (None, _) => crate::print(&format!("no route for {request}")),
+    }
+
+    for finding in &explanation.findings {
+        let title = match finding.step {
+            "rate limits" => "Limited",
+            _ => "Restricted, whatever the token",
+        };
+        crate::print(&format!("{title}: {}", printable(&finding.text)));
+    }
+    match &explanation.token {
+        Some(token) => crate::print(&format!("\nWho may call it: {token}")),
+        None if explanation.route.is_some() => crate::print_to_stderr(NO_AUTH),
+        None => {}
+    }
+
+    crate::print(&format!(
+        "\nResult: {}",
+        printable(&explanation.outcome.to_string())
+    ));
+    print_list("This command cannot know:", explanation.unknowns.clone());
+}
+
+/// Prints nothing for an empty list.
+fn print_list(title: &str, lines: impl IntoIterator<Item = String>) {
+    for (index, line) in lines.into_iter().enumerate() {
+        if index == 0 {
+            crate::print(&format!("\n{title}"));
+        }
+        crate::print(&format!("  {}", printable(&line)));
+    }
+}
+
 /// The settings that `--auth` or the variable of `ctl auth` names, or else those in the store.
-#[tokio::main(flavor = "current_thread")]
-async fn read_auth(settings: &RunSettings) -> Result<Option<AuthSettings>> {
+async fn read_auth(settings: &RunSettings, kv: Arc<dyn Kv>) -> Result<Option<AuthSettings>> {
     let of_ctl = std::env::var(AUTH_VARIABLE).unwrap_or_default();
     let named = AuthSource::parse(settings.values.text("auth")).or(AuthSource::parse(&of_ctl));
-    let (_store, kv) = Store::open_running(&settings.store, "this command").await?;
-    let (namespace, keys) = (
-        settings.values.text("namespace"),
-        settings.app.keyring().clone(),
-    );
+    let namespace = settings.values.text("namespace");
+    let keys = settings.app.keyring().clone();
     let Some(source) = named else {
         // The documents can be missing, sealed or forbidden, and the route is still shown.
         let stored = AuthSource::Store.read(kv, namespace, keys).await.ok();
@@ -167,127 +235,16 @@ async fn read_auth(settings: &RunSettings) -> Result<Option<AuthSettings>> {
         .context("cannot read the settings for authentication")
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn read_routes(settings: &RunSettings) -> Result<(RoutingSettings, Vec<String>)> {
-    let read = documents::read(
-        &GatewayModule,
-        settings,
-        "this command",
-        GatewayModule::read_tables,
-    );
-    let stored = read.await?.context("the gateway follows no documents")?;
-    Ok((stored.documents.tables.routes.clone(), stored.rejected))
-}
-
-/// The built-in services that the gateways have no routes to.
-#[tokio::main(flavor = "current_thread")]
-async fn read_unused(settings: &RunSettings) -> Result<Vec<&'static str>> {
-    let (_store, kv) = Store::open_running(&settings.store, "this command").await?;
+/// The built-in services that the gateways have routes to.
+async fn read_offered(settings: &RunSettings, kv: &dyn Kv) -> Vec<&'static dyn Module> {
     let offer = match settings.values.given(Offer::SETTING) {
         Some(_) => None,
         // The user may lack the right to read it.
-        None => Offer::read(&*kv, settings.values.text("namespace"))
+        None => Offer::read(kv, settings.values.text("namespace"))
             .await
             .ok(),
     };
     let offer = offer.unwrap_or_else(|| Offer::of(&settings.values));
-    let omitted = modules::all().iter().filter(|module| offer.omits(**module));
-    Ok(omitted.map(|module| module.name()).collect())
-}
-
-impl RoutesOptions {
-    /// The request that `--path` and the other flags describe.
-    fn request(&self, path: &str) -> Result<Request<()>> {
-        let method = self.method.to_ascii_uppercase();
-        let target = target(path);
-        let mut request = Request::builder().method(method.as_str()).uri(&*target);
-        if let Some(host) = &self.host {
-            request = request.header("host", host);
-        }
-        for header in &self.headers {
-            let (name, value) = header
-                .split_once(':')
-                .with_context(|| format!("--header {header:?} has no colon after the name"))?;
-            request = request.header(name.trim(), value.trim());
-        }
-        request.body(()).context("this is not a valid request")
-    }
-}
-
-/// The target of a request for a path. The slash at the beginning of the path may be missing.
-fn target(path: &str) -> Cow<'_, str> {
-    let is_complete = ["/", "http://", "https://"]
-        .iter()
-        .any(|beginning| path.starts_with(beginning));
-    match is_complete {
-        true => path.into(),
-        false => format!("/{path}").into(),
-    }
-}
-
-fn configured(rows: Vec<RouteRow>) -> Vec<[String; 6]> {
-    let cells = |row: RouteRow| {
-        [
-            row.methods,
-            row.host,
-            row.path,
-            row.conditions,
-            row.target,
-            row.weight,
-        ]
-    };
-    rows.into_iter().map(cells).collect()
-}
-
-/// The routes that the gateway serves itself.
-fn built_in(unused: &[&str]) -> impl Iterator<Item = [String; 6]> {
-    let offered = modules::all()
-        .iter()
-        .filter(|module| !unused.contains(&module.name()));
-    let annotated = offered.flat_map(|module| {
-        // A gateway does not start with invalid annotations.
-        let routes = annotated_routes(module.descriptors(), module.grpc_services());
-        routes
-            .unwrap_or_default()
-            .into_iter()
-            .map(|(method, path, grpc)| {
-                let target = format!("{} {grpc}", module.registered_name());
-                [&*method, "*", &path, "", &target, ""].map(str::to_owned)
-            })
-    });
-
-    // The paths of `user` and `chat` begin with their names.
-    let own = TABLE
-        .iter()
-        .filter(|route| !unused.iter().any(|name| route.path[1..].starts_with(name)));
-    let own = own.map(|route| {
-        let mut flags = FLAGS.iter();
-        let flag = flags.find(|(beginning, _)| route.path.starts_with(beginning));
-        let flag = flag.map_or("", |(_, flag)| *flag);
-        [route.method, "*", route.path, flag, BUILT_IN, ""].map(str::to_owned)
-    });
-    own.chain(annotated)
-}
-
-fn with_titles(mut rows: Vec<[String; 6]>) -> Vec<[String; 6]> {
-    let titles = ["METHOD", "HOST", "PATH", "IF", "TARGET", "WEIGHT"];
-    rows.insert(0, titles.map(str::to_owned));
-    rows
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_may_lack_its_slash() {
-        for (path, expected) in [
-            ("users", "/users"),
-            ("/users", "/users"),
-            ("users/7?to=http://a/", "/users/7?to=http://a/"),
-            ("http://localhost/users", "http://localhost/users"),
-        ] {
-            assert_eq!(target(path), expected);
-        }
-    }
+    let all = modules::all().iter().copied();
+    all.filter(|module| !offer.omits(*module)).collect()
 }

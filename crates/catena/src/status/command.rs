@@ -5,7 +5,7 @@ use std::{path::Path, process::ExitCode, sync::Arc, time::Duration};
 use anyhow::{Context, Result};
 use catena_app::{
     App, Settings,
-    module::{parse, table},
+    module::{config_center, parse, table},
 };
 use catena_client::Remote;
 use catena_collector::{
@@ -124,12 +124,19 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
     let left = deadline.saturating_duration_since(Instant::now());
     let declared = crate::modules::declared_checks(&app);
     let collector = Client::new(&app);
-    let checks = health::list(&app, &collector, &declared, of_store(), left).await;
+    let documents = config_center(app.kv(), crate::modules::all(), None);
+    let list = async |limit| {
+        let (checks, closed) = tokio::join!(
+            health::list(&app, &collector, &declared, of_store(), limit),
+            health::closed_sites(&documents, namespace, limit),
+        );
+        [checks, closed].concat()
+    };
+    let checks = list(left).await;
 
     let state = state.clone().await;
     if state.read_time > QUICK_READ && checks.iter().any(|check| check.state == State::Unknown) {
-        let limit = state.extend(TIME_LIMIT);
-        return Ok(health::list(&app, &collector, &declared, of_store(), limit).await);
+        return Ok(list(state.extend(TIME_LIMIT)).await);
     }
     Ok(checks)
 }

@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | `store` | quorum; members with their disks, quota and certificates | any member, and no quorum |
 //! | `services` | the instances of each service | a quorum |
+//! | `maintenance` | the sites that are closed | the documents of the gateways |
 //! | `declared` | the checks that other services declare, such as those of the backups | a quorum |
 //! | `processes` | disks, certificates and queue lag of services | a collector |
 //! | `receivers` | the delivery of alerts | each collector |
@@ -21,6 +22,7 @@ mod clocks;
 mod declared;
 mod list;
 mod listing;
+mod maintenance;
 mod member;
 pub(crate) mod processes;
 mod progress;
@@ -37,7 +39,9 @@ pub use answer::Answer;
 pub use check::{Check, State};
 pub use declared::{CheckSource, DeclaredChecks};
 pub use list::{list, lost_services, summary};
+pub use maintenance::closed_sites;
 pub use member::{Contact, MemberState};
+pub use processes::failing_settings;
 pub use progress::Progress;
 pub use roster::expect_service;
 pub use store::{Quorum, StoreHealth, StoreState};

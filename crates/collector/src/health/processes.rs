@@ -34,6 +34,33 @@ pub(crate) fn resources<'a>(
     checks
 }
 
+/// The keys of the settings that running instances of a service cannot carry out, each with the cause.
+/// `None` if no such instance has reported.
+pub fn failing_settings(
+    processes: &[ProcessReport],
+    service: &str,
+) -> Option<Vec<(String, String)>> {
+    let runs_service = |process: &&ProcessReport| {
+        !process.has_stopped
+            && process
+                .instances
+                .iter()
+                .any(|instance| instance.service == service)
+    };
+    let mut running = processes.iter().filter(runs_service).peekable();
+    running.peek()?;
+
+    let metrics = running.flat_map(|process| &process.metrics);
+    let failing = metrics.filter(|metric| metric.name == "catena_setting_failing");
+    let with_cause = |metric: &Metric| {
+        Some((
+            metric.labels.get("setting")?.clone(),
+            metric.labels.get("error")?.clone(),
+        ))
+    };
+    Some(failing.filter_map(with_cause).collect())
+}
+
 fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Check> {
     let service = metric.labels.get("service")?.as_str();
     // Processes of 0.3.0 do not name their machine.

@@ -8,7 +8,7 @@ use catena_app::App;
 use catena_middleware::{
     Result,
     long_requests::RELEASE_ADMISSION,
-    path::{PathRules, Spelling, host},
+    path::{Spelling, host},
 };
 use catena_redis::Redis;
 use catena_util::task::spawn;
@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    Admission,
+    Admission, PolicyTable,
     limits::{Exchange, Quota, RedisLimiter, SharedLimits},
     metrics::PolicyMetrics,
     policy::{Policy, RateLimited},
@@ -38,9 +38,9 @@ pub struct Policies(Arc<Inner>);
 
 struct Inner {
     metrics: PolicyMetrics,
-    /// The policies in effect. Locked while they are replaced.
-    current: Mutex<Current>,
-    table: ArcSwap<PathRules<Arc<Policy>>>,
+    /// The settings in effect. Locked while they are replaced.
+    settings: Mutex<PolicySettings>,
+    current: ArcSwap<Current>,
     /// The policy of paths that are not in the table.
     others: Arc<Policy>,
     /// The limits of all policies that are shared with other gateways.
@@ -54,7 +54,8 @@ struct Inner {
 /// The policies in effect.
 #[derive(Default)]
 struct Current {
-    settings: PolicySettings,
+    table: PolicyTable,
+    /// In the order of the settings.
     policies: Vec<Arc<Policy>>,
 }
 
@@ -72,8 +73,8 @@ impl Policies {
         let shedder = Arc::new(LoadShedder::new());
         let cpu_follower = spawn(shedder.clone().follow_cpu());
         Self(Arc::new(Inner {
-            current: Mutex::default(),
-            table: ArcSwap::from_pointee(table(&PolicySettings::default(), &[])),
+            settings: Mutex::default(),
+            current: ArcSwap::default(),
             others: Arc::new(Policy::new(&others, None, None, &metrics)),
             metrics,
             shared_limits,
@@ -86,12 +87,13 @@ impl Policies {
     /// Uses these settings from the next request on. Limits whose settings have not changed keep
     /// their state.
     pub(crate) fn apply(&self, settings: &PolicySettings) {
-        let mut current = self.0.current.lock();
-        if current.settings == *settings {
+        let mut in_effect = self.0.settings.lock();
+        if *in_effect == *settings {
             return;
         }
         self.0.shedder.set(settings.load_shedding);
 
+        let current = self.0.current.load_full();
         let known = current.policies.iter();
         let known = HashMap::<_, _>::from_iter(known.map(|policy| (policy.name(), &**policy)));
         let policies = settings.paths.iter().map(|path| {
@@ -100,55 +102,39 @@ impl Policies {
             Arc::new(Policy::new(path, previous, redis, &self.0.metrics))
         });
         let policies: Vec<_> = policies.collect();
-        self.0.table.store(Arc::new(table(settings, &policies)));
 
         let shared = policies.iter().flat_map(|policy| policy.limits().shared());
         let shared = shared.cloned().collect();
         self.0.shared_limits.store(Arc::new(shared));
-        *current = Current {
-            settings: settings.clone(),
-            policies,
-        };
+
+        let table = PolicyTable::new(settings);
+        self.0.current.store(Arc::new(Current { table, policies }));
+        in_effect.clone_from(settings);
     }
 
     /// The policies for a request; `None` if there are no policies, and load shedding is off. Fails if
     /// services could read the request in too many ways.
     pub(crate) fn find(&self, request: &Request<Body>) -> Result<Option<RequestPolicies<'_>>> {
-        let table = self.0.table.load();
-        if table.is_empty() && !self.0.shedder.is_on() {
+        let current = self.0.current.load();
+        if current.table.is_empty() && !self.0.shedder.is_on() {
             return Ok(None);
         }
 
-        let host = host(request).unwrap_or_default();
-        let mut found = RequestPolicies {
-            own: self.own_policy(&table, &Spelling::of(request), &host),
-            further: Vec::new(),
+        let (own, further) = current.table.of_request(request)?;
+        let further = further
+            .into_iter()
+            .map(|index| current.policies[index].clone());
+        Ok(Some(RequestPolicies {
+            own: self.policy_at(&current, own),
+            further: further.collect(),
             shedder: &self.0.shedder,
-        };
-        if table.is_empty() {
-            return Ok(Some(found));
-        }
-
-        let rank = |policy: &Arc<Policy>| policy.hosts.rank(&host);
-        for spelling in Spelling::others(request, table.has_capitals())? {
-            for policy in table.find_ranked(&spelling, &host, rank) {
-                if !found.all().any(|known| Arc::ptr_eq(known, policy)) {
-                    found.further.push(policy.clone());
-                }
-            }
-        }
-        Ok(Some(found))
+        }))
     }
 
-    fn own_policy(
-        &self,
-        table: &PathRules<Arc<Policy>>,
-        request: &Spelling<'_>,
-        host: &str,
-    ) -> Arc<Policy> {
-        let rank = |policy: &Arc<Policy>| policy.hosts.rank(host);
-        let found = table.find_ranked(request, host, rank).next();
-        found.unwrap_or(&self.0.others).clone()
+    fn policy_at(&self, current: &Current, index: Option<usize>) -> Arc<Policy> {
+        index
+            .map_or(&self.0.others, |index| &current.policies[index])
+            .clone()
     }
 
     /// Waits until a job may run, however long the gateway is overloaded.
@@ -164,8 +150,12 @@ impl Policies {
         async move {
             loop {
                 // The settings can change while the job waits.
-                let spelling = Spelling::new(&method, &path);
-                let policy = self.own_policy(&self.0.table.load(), &spelling, &host);
+                let current = self.0.current.load_full();
+                let index = current
+                    .table
+                    .of_spelling(&Spelling::new(&method, &path), &host)
+                    .next();
+                let policy = self.policy_at(&current, index);
                 if let Ok(admission) = policy.wait_for_admission(&self.0.shedder).await {
                     return admission;
                 }
@@ -239,18 +229,4 @@ fn start_exchange(app: &App, limits: SharedLimits) {
             tracing::error!(%error, "the task that shares limits with other gateways has failed");
         }
     });
-}
-
-/// `policies` are those of the paths in the settings, in the same order.
-fn table(settings: &PolicySettings, policies: &[Arc<Policy>]) -> PathRules<Arc<Policy>> {
-    let mut table = PathRules::default();
-    for (path, policy) in settings.paths.iter().zip(policies) {
-        table.push(
-            &path.pattern,
-            &path.hosts,
-            path.methods.clone(),
-            policy.clone(),
-        );
-    }
-    table
 }

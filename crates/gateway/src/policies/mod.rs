@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the settings, and their defaults | [`PolicySettings`] |
 //! | what a request passes before its handler | `policy.rs` |
-//! | which policy applies to a request | [`PathRules`](catena_middleware::path::PathRules) |
+//! | which policy applies to a request | `table.rs` |
 //! | how requests are counted for rate limits | `limits/` |
 //! | how requests wait for a worker | `pool/` |
 //! | which requests are refused while the CPU is overloaded | `shedding/` |
@@ -18,6 +18,7 @@ mod policy;
 mod pool;
 mod settings;
 mod shedding;
+mod table;
 
 pub(crate) use admission::Admission;
 pub(crate) use limits::Quota;
@@ -25,3 +26,4 @@ pub use middleware::Policies;
 pub(crate) use policy::RATE_LIMITED;
 pub(crate) use settings::LimitBy;
 pub use settings::PolicySettings;
+pub(crate) use table::PolicyTable;

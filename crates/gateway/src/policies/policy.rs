@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::body::Body;
-use catena_middleware::{Deadline, Error, Language, Reason, Result, path::HostPatterns, reasons};
+use catena_middleware::{Deadline, Error, Language, Reason, Result, reasons};
 use futures_util::TryFutureExt;
 use http::Request;
 
@@ -40,7 +40,6 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct Policy {
     /// The name in errors and metrics.
     name: String,
-    pub(super) hosts: HostPatterns,
     limits: RateLimits,
     pool: Option<Arc<Pool>>,
     is_critical: bool,
@@ -81,7 +80,6 @@ impl Policy {
         });
 
         Self {
-            hosts: settings.hosts.clone(),
             limits: RateLimits::new(limits.collect(), redis),
             pool,
             is_critical: settings.is_critical,

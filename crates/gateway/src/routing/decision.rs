@@ -42,6 +42,8 @@ pub(super) struct GatewayFacts<'a> {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Sender {
     Client,
+    /// For explanations: a client of which only this is known.
+    AnyAllowedClient,
     /// The address of a job was checked when the job was stored, and jobs have their own timeout.
     Job,
 }
@@ -135,6 +137,27 @@ impl Decider {
         }
     }
 
+    /// Whether the site of a request is in maintenance.
+    pub(super) fn is_closed<B>(&self, request: &Request<B>) -> bool {
+        self.sites
+            .closest(request)
+            .is_some_and(|site| site.settings.maintenance)
+    }
+
+    /// The routes whose restrictions hold for a request that `route` gets, in the order of the settings.
+    pub(super) fn restrictions_for<'a>(
+        &'a self,
+        route: &'a Arc<RouteSettings>,
+        request: &Request<()>,
+    ) -> Result<Vec<&'a Arc<RouteSettings>>> {
+        let mut holding = self.restrictions.holding(route, &mut request.clone())?;
+        holding.push(route);
+        holding.retain(|route| route.is_restriction());
+        holding.sort_by_key(|route| route.position);
+        holding.dedup_by_key(|route| route.position);
+        Ok(holding)
+    }
+
     /// The answer to a preflight that matches the route at `index`, but announces a request for another.
     fn preflight_of_other_route<B>(
         &self,
@@ -166,7 +189,15 @@ impl Decider {
     }
 }
 
-impl Decision<'_> {
+impl<'a> Decision<'a> {
+    /// The configured route that answers.
+    pub(super) fn route(&self) -> Option<&'a Arc<RouteSettings>> {
+        match self.choice {
+            Choice::Route(index) => Some(&self.decider.routes[index]),
+            Choice::Methods(..) | Choice::BuiltIn => None,
+        }
+    }
+
     /// Lets a browser get the site's pages in place of errors.
     pub(crate) fn offer_error_pages<B>(&self, request: &Request<B>) {
         if let Some(site) = self.site {

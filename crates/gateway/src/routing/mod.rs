@@ -39,6 +39,7 @@
 //! | `files`, `reply` | serve folders, redirects and fixed responses |
 //! | `restrictions` | applies `allow`, `deny` and blocks, also to the requests of other routes |
 //! | `site` | has the pages for errors, and closes a host for maintenance |
+//! | `survey` | lists the routes with their states, and explains a request |
 //! | `single_writer` | lets one region at a time serve a route |
 //! | `region_check` | checks the gateway's region, and the services of such routes |
 //!
@@ -63,6 +64,8 @@ mod shared_caches;
 mod single_writer;
 mod site;
 mod start_page;
+#[doc(hidden)]
+pub mod survey;
 mod table;
 #[cfg(test)]
 mod tests;

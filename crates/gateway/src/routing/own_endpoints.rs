@@ -43,8 +43,7 @@ pub(super) fn is_own_path(path: &str, served: &[Group]) -> bool {
 
 impl RouteSettings {
     /// Whether a gateway that serves these groups answers a request itself, although the route matches.
-    #[doc(hidden)]
-    pub fn yields<B>(
+    pub(super) fn yields<B>(
         &self,
         request: &Request<B>,
         served: &[Group],

@@ -7,7 +7,7 @@
 //! - the service may read the request as one for the restricted route, such as `//admin` or `/ADMIN`;
 //! - or the request is for a file that the restricted path serves too.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use catena_middleware::{
     Error, Reason, Result,
@@ -18,7 +18,7 @@ use catena_middleware::{
 };
 use http::Request;
 
-use super::{RouteSettings, RoutingSettings, decision::Sender, settings::Target};
+use super::{RouteSettings, decision::Sender, settings::Target};
 
 static ADDRESS_NOT_ALLOWED: Reason = Reason::new(
     403,
@@ -39,33 +39,11 @@ struct Rule {
     route: Arc<RouteSettings>,
 }
 
-impl RoutingSettings {
-    /// A line for each restriction that holds for a request to `route`, except those for other paths of
-    /// a file, which depend on the disk of the gateway.
-    #[doc(hidden)]
-    pub fn explain_restrictions(
-        &self,
-        route: &RouteSettings,
-        mut request: Request<()>,
-    ) -> Result<BTreeSet<String>> {
-        request.extensions_mut().insert(route.rules());
-        let restrictions = Restrictions::new(&self.routes);
-
-        let mut lines = BTreeSet::new();
-        for Rule { index, route, .. } in restrictions.find(&request)? {
-            let name = route.conditions.hosts.qualify(route.path.as_str());
-            for (applies, effect) in [
-                (route.is_block(), "refuses everyone"),
-                (!route.networks.admits(None), "refuses some addresses"),
-                (
-                    route.auth_request().is_some(),
-                    "needs the consent of its auth-request",
-                ),
-            ] {
-                lines.extend(applies.then(|| format!("routes.{index} for {name} {effect}")));
-            }
-        }
-        Ok(lines)
+impl Rule {
+    /// A redirect such as that from `/a/` to `/a` reveals nothing of its twin.
+    fn is_twin_of(&self, route: &RouteSettings) -> bool {
+        matches!(route.target, Target::Reply(_))
+            && self.path.as_str() == normalize(route.path.as_str())
     }
 }
 
@@ -109,7 +87,8 @@ impl Restrictions {
         let holding = self.find(request)?;
 
         let client = known_client(request.extensions());
-        let admits = |route: &RouteSettings| sender == Sender::Job || route.networks.admits(client);
+        let admits =
+            |route: &RouteSettings| sender != Sender::Client || route.networks.admits(client);
         if !admits(route) || !holding.iter().all(|rule| admits(&rule.route)) {
             return Err(Error::of(&ADDRESS_NOT_ALLOWED));
         }
@@ -117,12 +96,7 @@ impl Restrictions {
             return Ok(None);
         }
 
-        // A redirect such as that from `/a/` to `/a` reveals nothing of its twin.
-        let is_twin = |rule: &Rule| {
-            matches!(route.target, Target::Reply(_))
-                && rule.path.as_str() == normalize(route.path.as_str())
-        };
-        for rule in holding.into_iter().filter(|rule| !is_twin(rule)) {
+        for rule in holding.into_iter().filter(|rule| !rule.is_twin_of(route)) {
             if rule.route.is_block() {
                 return Ok(Some(rule.index));
             }
@@ -133,7 +107,7 @@ impl Restrictions {
             {
                 let cause = format!(
                     "the route lacks the `auth-request` of routes.{}",
-                    rule.index
+                    rule.route.position
                 );
                 return Err(Error::of(&reasons::PERMISSION_DENIED).with_source(cause));
             }
@@ -141,7 +115,22 @@ impl Restrictions {
         Ok(None)
     }
 
-    /// The routes whose restrictions hold for a request.
+    /// The routes whose restrictions [`check`](Self::check) applies.
+    pub(super) fn holding<B>(
+        &self,
+        route: &RouteSettings,
+        request: &mut Request<B>,
+    ) -> Result<Vec<&Arc<RouteSettings>>> {
+        if self.is_empty() {
+            return Ok(Vec::new());
+        }
+        request.extensions_mut().insert(route.rules());
+        let rules = self.find(request)?.into_iter();
+        let rules = rules.filter(|rule| !rule.is_twin_of(route) || rule.route.networks.restricts());
+        Ok(rules.map(|rule| &rule.route).collect())
+    }
+
+    /// The rules that hold for a request.
     fn find<B>(&self, request: &Request<B>) -> Result<Vec<&Rule>> {
         let host = host(request).unwrap_or_default();
         let rank = |rule: &Rule| rule.route.conditions.rank(&host, request.headers());

@@ -4,12 +4,10 @@ use http::{Method, Request};
 
 use super::{
     RouteSettings, RoutingSettings,
-    own_endpoints::is_own_path,
     reply::Reply,
     settings::{Target, WeightedService},
     table::RouteTable,
 };
-use crate::routes::Group;
 
 /// A row of the table: a service that gets requests of a route.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,20 +39,18 @@ impl RoutingSettings {
         let index = RouteTable::new(&self.routes).find(request)?;
         self.routes.get(index).map(|route| &**route)
     }
-
-    /// Whether a route has the path of a request for other methods, and hides a built-in route.
-    #[doc(hidden)]
-    pub fn hides_built_in<B>(&self, request: &Request<B>, served: &[Group]) -> bool {
-        !is_own_path(request.uri().path(), served)
-            && !RouteTable::new(&self.routes)
-                .other_methods(request)
-                .is_empty()
-    }
 }
 
 impl RouteSettings {
     /// The rows for the services of the route.
     pub fn rows(&self) -> Vec<RouteRow> {
+        self.rows_on(&or_wildcard(
+            Vec::from_iter(self.conditions.hosts.iter()).join(","),
+        ))
+    }
+
+    /// The rows with this text in place of the hosts.
+    pub(super) fn rows_on(&self, host: &str) -> Vec<RouteRow> {
         let conditions = &self.conditions;
         let methods: Vec<_> = conditions.methods.iter().map(Method::as_str).collect();
         let headers = conditions.headers.iter();
@@ -68,7 +64,7 @@ impl RouteSettings {
             .then(|| "client address".to_owned());
         let common = RouteRow {
             methods: or_wildcard(methods.join(",")),
-            host: or_wildcard(Vec::from_iter(conditions.hosts.iter()).join(",")),
+            host: host.to_owned(),
             path: self.path.as_str().to_owned(),
             conditions: headers
                 .chain(cookies)

@@ -8,6 +8,7 @@
 //! - [`rule_bypasses`]: other spellings of a request, other paths of an operation, proxies;
 //! - [`restrictions`]: generated routes and access rules, against a model;
 //! - [`warnings`]: rules that cover less than they seem to;
+//! - [`survey`]: the list of routes with their states;
 //! - [`sites`]: files, pages for errors, and the settings of single hosts;
 //! - [`auth_request`]: routes that ask a service;
 //! - [`verified_headers`]: generated routes to the same instances, against a model;
@@ -44,5 +45,6 @@ mod restrictions;
 mod rule_bypasses;
 mod sites;
 mod step_order;
+mod survey;
 mod verified_headers;
 mod warnings;

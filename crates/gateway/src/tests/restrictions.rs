@@ -15,6 +15,7 @@ use super::{
     },
     warnings::warnings,
 };
+use crate::routing::survey::{Outcome, Setup, Survey, describe_request};
 
 const DOCUMENTS: u64 = 60;
 const REQUESTS: usize = 20;
@@ -273,6 +274,58 @@ async fn access_rules_agree_with_the_model() {
         apply,
     )
     .await;
+}
+
+/// G6.
+#[tokio::test]
+async fn explanation_agrees_with_the_gateway() {
+    let gateway = TestGateway::for_all_hosts().await;
+    let shop = EchoService::start().await;
+    let kinds = [
+        json!({"url": shop.url()}),
+        json!({"url": shop.url(), "allow": "192.0.2.0/24"}),
+        json!({"url": shop.url(), "auth-request": {"url": shop.url(), "path": "/check"}}),
+        json!({"status": 410}),
+        json!({"service": "absent"}),
+    ];
+
+    let mut client = gateway.client().await;
+    for seed in 0..DOCUMENTS {
+        let mut random = StdRng::seed_from_u64(seed);
+        let drawn = [(); 2].map(|()| kinds.choose(&mut random).unwrap().clone());
+        // Without the catch-all, some requests have no route.
+        let rules = &draw_rules(&mut random)[seed as usize % 2..];
+        let site = json!({"host": HOST_PATTERNS[2], "maintenance": random.random_bool(0.3)});
+        let table = json!({"routes": document(rules, &drawn), "web": {"sites": [site]}});
+
+        gateway.configure(table.clone());
+        let tables = serde_json::from_value(table.clone()).unwrap();
+        let survey = Survey::new(tables, Setup::with_auth(None), gateway.app.registry());
+
+        for path in all_paths().choose_multiple(&mut random, REQUESTS) {
+            let (method, host) = (
+                METHODS.choose(&mut random).unwrap(),
+                HOSTS.choose(&mut random).unwrap(),
+            );
+            let mut path = format!("/{}", path.join("/"));
+            if random.random_bool(0.2) {
+                path = path.to_uppercase();
+            }
+
+            let address = gateway.address().ip();
+            let request = describe_request(method, &path, Some(host), &[], Some(address)).unwrap();
+            let outcome = survey.explain(request).await.outcome;
+            let explained = match outcome {
+                Outcome::Refused { status, .. } => status,
+                Outcome::Fails(_) | Outcome::Served(_) => 200,
+            };
+            let response = client.call_with(method, &path, &[("host", host)], "").await;
+            assert_eq!(
+                response.status, explained,
+                "{method} {host}{path} is `{outcome}` with {table}"
+            );
+        }
+    }
 }
 
 /// G2.

@@ -13,7 +13,8 @@
 //! logins and the log.
 
 use std::{
-    net::{IpAddr, SocketAddr},
+    fmt,
+    net::{IpAddr, Ipv6Addr, SocketAddr},
     str::FromStr,
     sync::Arc,
 };
@@ -61,6 +62,17 @@ impl Network {
         let mask = u128::MAX.checked_shl(host_bits).unwrap_or(0);
         let bits = bits(address) & mask;
         Some(Self { bits, mask })
+    }
+}
+
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let address = Ipv6Addr::from_bits(self.bits).to_canonical();
+        match (self.mask.count_ones(), address) {
+            (128, _) => write!(f, "{address}"),
+            (length, IpAddr::V4(_)) => write!(f, "{address}/{}", length.saturating_sub(96)),
+            (length, IpAddr::V6(_)) => write!(f, "{address}/{length}"),
+        }
     }
 }
 

@@ -29,6 +29,16 @@ pub(in crate::routing) struct AuthRequest {
     pub(in crate::routing) login: Option<Login>,
 }
 
+impl AuthRequest {
+    /// The name of the service, or the URL of its first server.
+    pub(in crate::routing) fn service(&self) -> String {
+        match &self.address {
+            Address::Service(name, _) => name.to_string(),
+            Address::Url(servers) => servers.urls[0].to_string(),
+        }
+    }
+}
+
 /// Where a browser without a session is sent.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::routing) struct Login(String);

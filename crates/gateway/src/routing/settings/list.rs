@@ -32,6 +32,12 @@ impl RoutingSettings {
         self.warnings.clone()
     }
 
+    /// Whether a route serves files.
+    #[doc(hidden)]
+    pub fn has_folders(&self) -> bool {
+        self.routes.iter().any(|route| route.folder().is_some())
+    }
+
     /// The routes that apply.
     pub(crate) fn listed(&self) -> Vec<&RouteSettings> {
         self.routes.iter().map(Arc::as_ref).collect()

@@ -21,6 +21,16 @@ impl Networks {
         !self.allow.is_empty() || !self.deny.is_empty()
     }
 
+    /// A text such as `from 10.0.0.0/8, not from 10.0.9.0/24`; `None` if all clients are admitted.
+    pub(in crate::routing) fn describe(&self) -> Option<String> {
+        let part = |(word, networks): (&str, &Vec<Network>)| {
+            let texts = Vec::from_iter(networks.iter().map(Network::to_string));
+            (!texts.is_empty()).then(|| format!("{word} {}", texts.join(" or ")))
+        };
+        let parts = [("from", &self.allow), ("not from", &self.deny)].into_iter();
+        (!self.admits(None)).then(|| Vec::from_iter(parts.filter_map(part)).join(", "))
+    }
+
     /// An unknown client could be any, so only a route that allows all addresses admits it.
     pub(in crate::routing) fn admits(&self, client: Option<IpAddr>) -> bool {
         let Some(client) = client else {

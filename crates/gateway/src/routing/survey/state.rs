@@ -1,0 +1,102 @@
+//! [`RouteState`]: whether a route can serve.
+
+use std::fmt;
+
+use catena_registry::{Discovery, ServiceName, Status};
+
+use super::Survey;
+use crate::routing::{RouteSettings, settings::Address};
+
+/// Whether a route can serve. The texts say why not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RouteState {
+    /// Nothing that is known keeps it from serving. The servers of a `url` are not checked.
+    Serving,
+    /// Its site is closed.
+    Maintenance,
+    /// Its service, or that of its `auth-request`, has no instance that is up.
+    NoInstance(String),
+    /// A gateway cannot open its folder.
+    MissingFolder(String),
+    /// The registry or the gateways have not answered.
+    Unknown(String),
+}
+
+impl RouteState {
+    /// Why the route cannot serve; empty if its name says all.
+    pub fn cause(&self) -> &str {
+        match self {
+            Self::Serving | Self::Maintenance => "",
+            Self::NoInstance(cause) | Self::MissingFolder(cause) | Self::Unknown(cause) => cause,
+        }
+    }
+}
+
+impl fmt::Display for RouteState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Serving => "serving",
+            Self::Maintenance => "maintenance",
+            Self::NoInstance(_) => "no instance",
+            Self::MissingFolder(_) => "missing folder",
+            Self::Unknown(_) => "unknown",
+        })
+    }
+}
+
+impl Survey {
+    /// The state of a route's upstreams, or of its folder.
+    pub(super) async fn state_of_target(&self, route: &RouteSettings) -> RouteState {
+        if let Some(Address::Service(name, _)) =
+            route.auth_request().map(|request| &request.address)
+        {
+            let state = self.state_of_services(&[name.as_str()]).await;
+            if state != RouteState::Serving {
+                return state;
+            }
+        }
+        if route.folder().is_none() {
+            return self.state_of_services(&route.target.service_names()).await;
+        }
+
+        match &self.folder_problems {
+            None => RouteState::Unknown("no gateway has reported on its folders".to_owned()),
+            Some(problems) => match problems.get(&route.position) {
+                Some(cause) => RouteState::MissingFolder(cause.clone()),
+                None => RouteState::Serving,
+            },
+        }
+    }
+
+    /// One service is enough, because a route passes a request on to its next service.
+    pub(super) async fn state_of_services(&self, names: &[&str]) -> RouteState {
+        let mut state = RouteState::Serving;
+        for name in names {
+            match self.has_instance(name).await {
+                Ok(true) => return RouteState::Serving,
+                Ok(false) if matches!(state, RouteState::Unknown(_)) => {}
+                Ok(false) => {
+                    state = RouteState::NoInstance(format!(
+                        "no instance of {} is up",
+                        names.join(" or ")
+                    ));
+                }
+                Err(error) => {
+                    state = RouteState::Unknown(format!("cannot look up {name}: {error}"))
+                }
+            }
+        }
+        state
+    }
+
+    async fn has_instance(&self, name: &str) -> catena_registry::Result<bool> {
+        let found = self
+            .registry
+            .instances(&ServiceName::lenient(name)?)
+            .await?;
+        Ok(found
+            .instances
+            .iter()
+            .any(|instance| instance.status == Status::Up))
+    }
+}
