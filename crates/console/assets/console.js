@@ -8,7 +8,10 @@ const CLOCK = new Intl.DateTimeFormat("sv", { timeStyle: "medium" });
 /** Forms that the user has typed in. Updates leave them alone. @type {WeakSet<Element>} */
 const edited = new WeakSet();
 
-/** The change whose preview is open. @type {{form: HTMLFormElement, fields: object} | undefined} */
+/**
+ * The change whose preview is open, and the element that gets the focus back afterwards.
+ * @type {{form: HTMLFormElement, fields: object, opener: Element | null} | undefined}
+ */
 let pending;
 let toastTimer = 0;
 let openedCause = "";
@@ -189,6 +192,29 @@ async function request(path, fields) {
 function showInDialog(content) {
   byId("preview").replaceChildren(content);
   if (!dialog.open) dialog.showModal();
+  // The button that had the focus may just have been replaced.
+  if (!dialog.contains(document.activeElement)) dialogControls().at(-1)?.focus();
+}
+
+/** The elements of the dialog that Tab stops at. The last one closes it. */
+function dialogControls() {
+  const controls = dialog.querySelectorAll("a[href], button:enabled, input:enabled, select:enabled, textarea:enabled, summary, [tabindex='0']");
+  return [...controls].filter((control) => control instanceof HTMLElement).filter((control) => control.checkVisibility());
+}
+
+/** Browsers let Tab leave a dialog, for their own toolbar. @param {KeyboardEvent} event */
+function keepFocusInDialog(event) {
+  const controls = dialogControls();
+  const [next, last] = event.shiftKey ? [controls.at(-1), controls[0]] : [controls[0], controls.at(-1)];
+  if (document.activeElement !== last && dialog.contains(document.activeElement)) return;
+  event.preventDefault();
+  next?.focus();
+}
+
+/** Whether the editor has text that is not published. */
+function hasUnpublishedText() {
+  const text = findEditor()?.text;
+  return text !== undefined && text.value !== text.defaultValue.replaceAll("\r\n", "\n");
 }
 
 /** @param {HTMLElement} content */
@@ -209,7 +235,7 @@ async function submit(form, button) {
   if (path === "sign-out" || (ok && path === "sign-in")) return location.reload();
   if (content.querySelector("[data-response]")) return showResponse(content);
   if (form.querySelector(".lines") && showAtLine(content)) return;
-  pending = { form, fields };
+  pending = { form, fields, opener: button ?? document.activeElement };
   showInDialog(content);
 }
 
@@ -223,8 +249,12 @@ async function apply(button) {
   dialog.close();
   if (content.querySelector("[data-response]")) return showResponse(content);
   edited.delete(form);
+  // Until the page has the published text, the editor must not count as changed.
+  const editor = form.querySelector(".lines textarea");
+  if (editor instanceof HTMLTextAreaElement) editor.defaultValue = editor.value;
   await refresh();
   form.reset();
+  if (document.activeElement === document.body) byId("main").focus({ preventScroll: true });
   byId("toast").replaceChildren(content);
   clearTimeout(toastTimer);
   toastTimer = setTimeout(() => byId("toast").replaceChildren(), TOAST_MS);
@@ -294,7 +324,18 @@ document.addEventListener(
   true,
 );
 
+dialog.addEventListener("close", () => {
+  // A change can remove the button that has asked for it.
+  const opener = pending?.opener;
+  (opener instanceof HTMLElement && opener.isConnected ? opener : byId("main")).focus();
+});
+
+window.addEventListener("beforeunload", (event) => {
+  if (hasUnpublishedText()) event.preventDefault();
+});
+
 document.addEventListener("keydown", (event) => {
+  if (dialog.open) return event.key === "Tab" ? keepFocusInDialog(event) : undefined;
   const isTyping = event.target instanceof Element && event.target.matches("input, textarea, select");
   if (event.key !== "/" || isTyping) return;
   event.preventDefault();

@@ -14,6 +14,7 @@ use crate::{
         chain::{Chain, OrderService},
         gateway::Gateway,
         store::Store,
+        survey::Surveyor,
     },
     timeouts::part,
 };
@@ -27,6 +28,7 @@ pub(crate) struct Console {
     pub(crate) declared_checks: DeclaredChecks,
     pub(crate) chain: Chain,
     pub(crate) gateway: Gateway,
+    pub(crate) surveyor: Surveyor,
     pub(crate) renewals: Renewals,
 }
 
@@ -51,6 +53,7 @@ impl Console {
             declared_checks: context.argument()?,
             chain: Chain::new(app, store, orders),
             gateway: Gateway::new(&context.settings).map_err(StartError::Setting)?,
+            surveyor: Surveyor::new(context),
             renewals: Renewals::default(),
         }))
     }

@@ -202,7 +202,7 @@ fn list(traces: &[TraceSummary]) -> String {
 
     let mut rows = vec![
         [
-            "TRACE", "AGE", "DURATION", "SPANS", "ERRORS", "SERVICE", "NAME",
+            "TRACE", "AGE", "DURATION", "SPANS", "ERRORS", "SERVICE", "NAME", "STATUS", "URL",
         ]
         .map(str::to_owned),
     ];
@@ -216,6 +216,11 @@ fn list(traces: &[TraceSummary]) -> String {
             trace.errors.to_string(),
             trace.service.clone(),
             trace.name.clone(),
+            trace
+                .status
+                .map(|status| status.to_string())
+                .unwrap_or_default(),
+            format!("{}{}", trace.host, trace.path),
         ]
     }));
     table(&rows)

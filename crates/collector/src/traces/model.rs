@@ -122,6 +122,15 @@ pub struct TraceSummary {
     pub spans: u64,
     /// The number of failed spans.
     pub errors: u64,
+    /// The host of the request in the root span; empty if the span has none.
+    #[serde(default)]
+    pub host: String,
+    /// Its path; empty if the span has none.
+    #[serde(default)]
+    pub path: String,
+    /// The HTTP status of its response.
+    #[serde(default)]
+    pub status: Option<u16>,
 }
 
 /// A trace, as a waterfall.

@@ -231,13 +231,29 @@ row! {
         spans: i64 = "t.spans",
         errors: i64 = "t.errors",
         name: String = "root.name",
+        attributes: Vec<u8> = "root.attributes",
         service: String = "COALESCE(r.service, '')",
     }
 }
 
 fn summary(row: &SqlRow) -> Result<TraceSummary> {
     let row = SummaryRow::from_row(row)?;
+
+    // OpenTelemetry has renamed these attributes, and agents send both forms.
+    let attributes = attributes::read(&row.attributes);
+    let first = |keys: &[&str]| {
+        keys.iter()
+            .find_map(|key| attributes.get(*key))
+            .map_or("", String::as_str)
+    };
+    let target = first(&["url.path", "http.target"]);
+
     Ok(TraceSummary {
+        host: first(&["server.address", "http.host", "net.host.name"]).to_owned(),
+        path: target.split('?').next().unwrap_or_default().to_owned(),
+        status: first(&["http.response.status_code", "http.status_code"])
+            .parse()
+            .ok(),
         id: hex(&row.id),
         start_us: row.start_us,
         duration_us: row.end_us - row.start_us,

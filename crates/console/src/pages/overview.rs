@@ -5,7 +5,7 @@ use std::{future::ready, time::Duration};
 use catena_collector::{
     alerts::{AlertKind, Incident},
     health::{self, Check, State},
-    topology::{NodeKind, Topology},
+    topology::{Node, NodeKind, Topology},
 };
 use catena_middleware::Result;
 use maud::{Markup, html};
@@ -19,8 +19,8 @@ use crate::{
     sources::store::Cluster,
     timeouts::{PART_TIMEOUT, part},
     view::{
-        Page, Paging, Tone, badge, bytes, card, figure_cells, figure_titles, graph, notice,
-        percent, problem, table, try_card,
+        Page, Paging, Tone, badge, bytes, card, figure_cells, figure_titles, graph, is_failing,
+        notice, percent, problem, shorten, table, try_card,
     },
 };
 
@@ -34,7 +34,7 @@ const LAST_CHANGES: usize = 5;
 pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     let minutes: u32 = params.optional("minutes")?.unwrap_or(1).max(1);
     let store = ready(console.store.health.borrow().checks(catena_util::now_ms()));
-    let (checks, topology, cluster, mut incidents, changes, regions) = tokio::join!(
+    let (mut checks, closed, topology, cluster, mut incidents, changes, regions) = tokio::join!(
         Box::pin(health::list(
             &console.app,
             &console.collector,
@@ -42,6 +42,11 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
             store,
             PART_TIMEOUT
         )),
+        health::closed_sites(
+            &console.store.documents,
+            console.store.namespace(),
+            PART_TIMEOUT
+        ),
         part(console.collector.topology(PERIOD * minutes)),
         part(console.store.cluster()),
         part(console.collector.incidents()),
@@ -49,6 +54,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         regions::overview(console),
     );
 
+    checks.extend(closed);
     if let Ok(incidents) = &mut incidents {
         incidents.retain(|incident| incident.resolved_ms.is_none());
     }
@@ -155,22 +161,25 @@ fn totals(
     down: &[&str],
     open: Option<&[Incident]>,
 ) -> Markup {
-    let services = topology.map(|it| {
-        Vec::from_iter(
-            it.nodes
-                .iter()
-                .filter(|node| node.kind == NodeKind::Service),
-        )
+    let services = topology.map(|topology| {
+        let is_busy = |node: &&Node| node.kind == NodeKind::Service && node.summary.count > 0;
+        Vec::from_iter(topology.nodes.iter().filter(is_busy))
     });
 
-    let errors = services.as_ref().map(|services| {
-        let count: f64 = services.iter().map(|it| it.summary.count as f64).sum();
-        let failed: f64 = services
-            .iter()
-            .map(|it| it.summary.count as f64 * it.summary.error_ratio)
-            .sum();
-        percent(failed / count.max(1.0))
-    });
+    // A sum over all services would count a request once for each hop, and hide a failing service.
+    let busy = services.iter().flatten();
+    let worst = busy.max_by(|a, b| a.summary.error_ratio.total_cmp(&b.summary.error_ratio));
+    let errors = topology.map(
+        |_| match worst.filter(|node| node.summary.error_ratio > 0.0) {
+            Some(node) => format!(
+                "{} {}",
+                percent(node.summary.error_ratio),
+                shorten(&node.name, 16)
+            ),
+            None => percent(0.0),
+        },
+    );
+    let has_failing_service = worst.is_some_and(|node| is_failing(&node.summary));
 
     let leader =
         cluster.and_then(|(status, members)| members.iter().find(|it| it.id == status.leader));
@@ -179,7 +188,7 @@ fn totals(
         down => format!("{} / {}", all.len().saturating_sub(down), all.len()),
     });
 
-    // A figure fails while the page of alerts says so.
+    // A figure of the store fails while the page of alerts says so.
     let incidents = open.unwrap_or_default();
     let fires = |kind| {
         let mut alerts = incidents.iter().flat_map(|it| &it.alerts);
@@ -190,7 +199,7 @@ fn totals(
         dl.totals {
             (total(t("Open incidents", "未解决的事件"), open.map(|it| it.len().to_string()), !incidents.is_empty()))
             (total(t("Services with traffic", "有流量的服务"), services.map(|it| it.len().to_string()), false))
-            (total(t("Errors", "错误率"), errors, fires(AlertKind::Errors)))
+            (total(t("Highest error rate", "最高错误率"), errors, has_failing_service))
             (total(t("Members", "存储成员"), members, !down.is_empty()))
             (total(t("Leader", "主节点"), leader.map(|it| it.name.clone()), fires(AlertKind::Quorum)))
             (total(t("Size of the store", "存储大小"), cluster.map(|it| bytes(it.0.db_size as f64)), fires(AlertKind::StoreQuota)))

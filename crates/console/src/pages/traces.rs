@@ -14,10 +14,14 @@ use crate::{
     params::{Params, link_to},
     secrets::hide,
     timeouts::part,
-    view::{Page, Tone, badge, field, micros, problem, select, table, time, time_range},
+    view::{Page, Tone, badge, field, micros, problem, select, shorten, table, time, time_range},
 };
 
 const RESULTS: usize = 100;
+
+/// Clients choose these texts. The page of a trace has them whole.
+const HOST_CHARS_MAX: usize = 32;
+const PATH_CHARS_MAX: usize = 48;
 
 pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
     let (found, services) = tokio::join!(
@@ -212,6 +216,9 @@ pub(super) fn summaries(traces: &[TraceSummary]) -> Markup {
                     a href=(link_to("trace", "id", &trace.id)) { (hide(&trace.name)) }
                     @if trace.errors > 0 { " " (badge(Tone::Bad, &format!("{} {}", trace.errors, t("failed", "个失败")))) }
                 }
+                td { (shorten(&hide(&trace.host), HOST_CHARS_MAX)) }
+                td { (shorten(&hide(&trace.path), PATH_CHARS_MAX)) }
+                td.number.failed[trace.status >= Some(500)] { @if let Some(status) = trace.status { (status) } }
                 td.number { (trace.spans) }
                 td.number {
                     (micros(trace.duration_us)) " "
@@ -228,6 +235,9 @@ pub(super) fn summaries(traces: &[TraceSummary]) -> Markup {
             t("Start", "开始时间"),
             t("Service", "服务"),
             t("Request", "请求"),
+            t("Host", "主机"),
+            t("Path", "路径"),
+            t("#Status", "#状态码"),
             t("#Spans", "#Span 数"),
             t("#Duration", "#耗时"),
         ],

@@ -10,3 +10,4 @@ mod read_only;
 pub(crate) mod routes;
 pub(crate) mod splits;
 pub(crate) mod store;
+pub(crate) mod survey;

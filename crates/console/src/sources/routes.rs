@@ -88,22 +88,6 @@ impl<'a> Rule<'a> {
         HostPatterns::from_iter(self.hosts()).qualify(name)
     }
 
-    /// The path of a route in metrics. It has the hosts if `all` routes have the path for other hosts too.
-    pub(crate) fn label(&self, all: &[Self]) -> String {
-        match all
-            .iter()
-            .any(|other| other.path == self.path && other.hosts() != self.hosts())
-        {
-            true => self.with_hosts(&self.path),
-            false => self.path.clone(),
-        }
-    }
-
-    /// Whether the figures with a name such as `GET /users` belong to this route.
-    pub(crate) fn counts_as(&self, figures: &str, all: &[Self]) -> bool {
-        self.serves(HostPatterns::unqualified(figures)) && figures.ends_with(&self.label(all))
-    }
-
     /// Whether the route has the method and the path of a name such as `GET /users`.
     pub(crate) fn serves(&self, name: &str) -> bool {
         let (method, path) = name.split_once(' ').unwrap_or(("POST", name));
@@ -117,7 +101,7 @@ impl<'a> Rule<'a> {
             .concat()
     }
 
-    /// What a request needs besides path and method. Values of headers and cookies can be secrets.
+    /// What a request needs besides path and method.
     pub(crate) fn conditions(&self) -> Vec<String> {
         let lists = [
             ("host", t("host", "主机")),
@@ -132,17 +116,21 @@ impl<'a> Rule<'a> {
             ))
         });
 
-        let kinds = [("headers", t("header", "请求头")), ("cookies", "cookie")];
-        let others = kinds.into_iter().flat_map(|(key, title)| {
-            let names = self.settings[key].as_object().into_iter().flatten();
-            names.map(move |(name, _)| format!("{title} {name}"))
-        });
-
         let asked = ["service", "url"]
             .map(|key| texts(&self.settings["auth-request"][key]))
             .concat();
         let asked = asked.iter().map(|it| format!("auth-request {it}"));
-        lists.chain(others).chain(asked).collect()
+        lists.chain(self.required_headers()).chain(asked).collect()
+    }
+
+    /// The headers and cookies that a request needs. Their values can be secrets.
+    pub(crate) fn required_headers(&self) -> Vec<String> {
+        let kinds = [("headers", t("header", "请求头")), ("cookies", "cookie")];
+        let required = kinds.into_iter().flat_map(|(key, title)| {
+            let names = self.settings[key].as_object().into_iter().flatten();
+            names.map(move |(name, _)| format!("{title} {name}"))
+        });
+        required.collect()
     }
 
     /// Whether a route sends requests to a service, also as copies or as questions.

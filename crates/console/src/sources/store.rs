@@ -90,6 +90,11 @@ impl Store {
         self.app.namespace()
     }
 
+    /// It can only read.
+    pub(crate) fn reader(&self) -> Arc<dyn Kv> {
+        self.reader.clone()
+    }
+
     pub(crate) fn has_quorum(&self) -> bool {
         self.app.registry().is_store_up()
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use catena_collector::topology::{Edge, Node, NodeKind, Summary, Topology};
 use maud::{Markup, html};
 
-use super::{layers::Layers, millis, notice, percent, rate, shorten};
+use super::{is_failing, layers::Layers, millis, notice, percent, rate, shorten};
 use crate::{language::t, params::link_to};
 
 /// Larger graphs show their busiest nodes. The table has all edges.
@@ -23,9 +23,6 @@ const COLUMN_STEP: f64 = 340.0;
 /// The space for the figures of the line that has the focus.
 const TOP: f64 = 26.0;
 const MARGIN: f64 = 8.0;
-
-/// The share of errors from which a node or a line is red.
-const FAILING: f64 = 0.01;
 
 struct Tile<'a> {
     node: &'a Node,
@@ -228,14 +225,11 @@ fn draw_line(line: &Line<'_>, index: usize, tiles: &[Tile<'_>], layers: &Layers)
 
     let text = Vec::from_iter(line.edges.iter().map(|edge| caption(edge))).join("  |  ");
     let (curve, edge) = (curve(layers, index), line.edges[0]);
-    let is_failing = line
-        .edges
-        .iter()
-        .any(|edge| edge.summary.error_ratio >= FAILING);
+    let has_failing_edge = line.edges.iter().any(|edge| is_failing(&edge.summary));
 
     let is_queue = tiles[line.ends.1].node.kind == NodeKind::Queue;
     html! {
-        g.line.message[edge.is_async].failing[is_failing].faint[is_queue] id={ "line " (edge.from) " " (edge.to) " " (edge.is_async) }
+        g.line.message[edge.is_async].failing[has_failing_edge].faint[is_queue] id={ "line " (edge.from) " " (edge.to) " " (edge.is_async) }
             tabindex="0" role="img" aria-label=(text) {
             path.target d=(curve) {}
             path.stroke d=(curve) marker-start=[arrow(true)] marker-end=[arrow(false)] {}
@@ -265,7 +259,7 @@ fn draw_tile(tile: &Tile<'_>, x: f64, y: f64) -> Markup {
     };
 
     html! {
-        a.tile.failing[summary.error_ratio >= FAILING].passive[*kind != NodeKind::Service] id={ "tile " (name) } href=(link) {
+        a.tile.failing[is_failing(summary)].passive[*kind != NodeKind::Service] id={ "tile " (name) } href=(link) {
             rect x=(x) y=(y) width=(WIDTH) height=(HEIGHT) rx=(radius) {}
             text.name x=(x + 14.0) y=(y + 23.0) { (shorten(name, 20)) }
             @if instances.len() > 1 { text.figures x=(x + WIDTH - 8.0) y=(y + 15.0) text-anchor="end" { "×" (instances.len()) } }
@@ -273,7 +267,7 @@ fn draw_tile(tile: &Tile<'_>, x: f64, y: f64) -> Markup {
         }
         @for (index, edge) in tile.labels.iter().enumerate() {
             @let top = y + HEIGHT + LABEL_HEIGHT * index as f64;
-            g.label.failing[edge.summary.error_ratio >= FAILING] id={ "label " (edge.to) } tabindex="0" role="img" aria-label=(caption(edge)) {
+            g.label.failing[is_failing(&edge.summary)] id={ "label " (edge.to) } tabindex="0" role="img" aria-label=(caption(edge)) {
                 path d={ "M" (x + 10.0) " " (top - if index == 0 { 0.0 } else { 9.0 }) "V" (top + 13.0) "h8" } {}
                 rect x=(x + 18.0) y=(top + 4.0) width=(WIDTH - 30.0) height="18" rx="9" {}
                 text x=(x + 27.0) y=(top + 17.0) { (shorten(&edge.to, 25)) }

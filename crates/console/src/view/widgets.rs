@@ -79,11 +79,16 @@ pub(crate) fn figure_titles<'a>(before: &[&'a str], after: &[&'a str]) -> Vec<&'
     .concat()
 }
 
+/// Whether the errors of a service, an edge or a route are shown in red, in tables and graphs alike.
+pub(crate) fn is_failing(summary: &Summary) -> bool {
+    summary.error_ratio >= 0.01
+}
+
 pub(crate) fn figure_cells(summary: Option<&Summary>) -> Markup {
     html! {
         @if let Some(summary) = summary.filter(|summary| summary.count > 0) {
             td.number { (rate(summary.rate)) }
-            td.number.failed[summary.error_ratio > 0.0] { (percent(summary.error_ratio)) }
+            td.number.failed[is_failing(summary)] { (percent(summary.error_ratio)) }
             @for latency in [summary.p50_ms, summary.p95_ms] { td.number { (latency.map(millis).unwrap_or_default()) } }
         } @else {
             @for _ in 0..4 { td.number.muted { "–" } }

@@ -10,7 +10,8 @@ use crate::{gateway_request::GatewayRequest, protocol::Protocol, request::Reques
 /// Counts the request, and ends its span. Returns the span if it is recorded. `latency` is the time
 /// until the head of the response.
 ///
-/// The span has no query, which may contain secrets. Only the span of a gateway has the path.
+/// The span has no query, which may contain secrets. Only the span of a gateway has the host and the
+/// path.
 pub(super) fn finish(
     context: &RequestContext,
     outcome: &Outcome,
@@ -35,6 +36,9 @@ pub(super) fn finish(
     span.set("http.response.status_code", status);
     if let Some(request) = context.gateway() {
         span.set("url.path", Attribute::Text(&request.path()));
+        if let Some(host) = request.host() {
+            span.set("server.address", Attribute::Text(without_port(&host)));
+        }
     }
     if let Some(code) = outcome.grpc {
         span.set("rpc.grpc.status_code", Attribute::Integer(code as i64));
@@ -52,6 +56,13 @@ pub(super) fn finish(
 
     span.end();
     Some(span)
+}
+
+fn without_port(host: &str) -> &str {
+    match host.rsplit_once(':') {
+        Some((name, port)) if !port.contains(']') => name,
+        Some(_) | None => host,
+    }
 }
 
 /// Names the span of a request. `method` is empty for gRPC.

@@ -178,7 +178,7 @@ async fn an_incident_is_shown_and_silenced(chain: &mut Chain) -> Result<()> {
                 .count(),
             1
         );
-        assert!(overview.contains("<div class=\"failed\"><dt>Errors"));
+        assert!(overview.contains("<div class=\"failed\"><dt>Highest error rate"));
 
         console
             .wait_for("alerts", "Likely causes</h3><ol><li>")

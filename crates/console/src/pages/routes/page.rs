@@ -1,0 +1,149 @@
+//! The page: the explanation of a request, the routes, the limits, and the forms that add one.
+
+use std::collections::HashSet;
+
+use catena_gateway::routing::survey::Survey;
+use catena_middleware::Result;
+use catena_registry::config::SHARED;
+use maud::{Markup, html};
+
+use super::{
+    explanation, limits,
+    list::{self, Entry, Figures},
+};
+use crate::{
+    console::Console,
+    language::t,
+    pages::{documents::document_link, overview::PERIOD},
+    params::Params,
+    secrets::hide,
+    sources::{
+        document::Current,
+        routes::{GATEWAY, POLICIES, ROUTES, Rule, settings},
+    },
+    timeouts::part,
+    user::User,
+    view::{
+        Page, Paging, action_title, card, field, figure_cells, figure_titles, notice, problem,
+        select, table,
+    },
+};
+
+const PAGE_ROUTES: usize = 100;
+const WARNINGS_SHOWN: usize = 10;
+
+pub(in crate::pages) async fn page(
+    console: &Console,
+    user: &User,
+    params: &Params,
+) -> Result<Page> {
+    let (settings, documents, topology, processes) = tokio::join!(
+        settings(&console.store),
+        part(Current::read_all(&console.store, &[SHARED, GATEWAY])),
+        part(console.collector.topology(PERIOD)),
+        part(console.collector.processes()),
+    );
+    let (settings, documents) = (settings?, documents.unwrap_or_default());
+    let reports = processes.as_deref().unwrap_or_default();
+    let survey = part(console.surveyor.survey(&console.store, reports)).await;
+
+    let mut nodes = topology.iter().flat_map(|it| &it.nodes);
+    let gateway = nodes.find(|it| it.name == GATEWAY);
+    let figures = gateway.map(|it| it.routes.clone()).unwrap_or_default();
+
+    let routes = Rule::all(&settings, ROUTES);
+    let entries = list::entries(&routes, &figures);
+    let paging = Paging::new(params, entries.len(), PAGE_ROUTES)?;
+    let tables = list::by_host(&entries[paging.range], survey.as_ref().ok()).await;
+    let explanation = explanation::card(params, &survey).await;
+
+    let error = topology.as_ref().err().or(processes.as_ref().err());
+    let content = html! {
+        div {
+            @if let Some(error) = error.or(survey.as_ref().err()) { (problem(error)) }
+            @if let Ok(survey) = &survey { (notices(survey)) }
+        }
+        (explanation)
+        section.card #routes {
+            h2 { (t("Configured routes", "已配置的路由")) (sources(&documents, ROUTES)) }
+            (tables)
+            (paging.links)
+            @if user.may_change { (route_form()) }
+        }
+        section.card #limits {
+            h2 { (t("Limits", "限流")) (sources(&documents, POLICIES)) }
+            (limits::policies(&settings, reports))
+            @if user.may_change { (limit_form()) }
+        }
+        (card(t("Other routes with requests in the last minute", "最近一分钟有请求的其他路由"), &others(&entries, &figures)))
+    };
+    Ok(Page::new(t("Routes and limits", "路由与限流"), content))
+}
+
+/// The sites in maintenance, and the rules that cover less than they seem to.
+fn notices(survey: &Survey) -> Markup {
+    let closed = survey.closed_sites().into_iter();
+    let closed = closed.map(|hosts| format!("{}{hosts}", t("In maintenance: ", "维护中：")));
+    html! { @for text in closed.chain(survey.warnings()).take(WARNINGS_SHOWN) { (notice(&hide(&text))) } }
+}
+
+/// Links to the documents that have a list.
+fn sources(documents: &[Current], pointer: &str) -> Markup {
+    let holders = documents
+        .iter()
+        .filter(|it| it.tree().pointer(pointer).is_some());
+    html! { @for document in holders { " · " (document_link(&document.name)) } }
+}
+
+/// The figures of built-in routes, and of requests without a route.
+fn others(entries: &[Entry<'_>], figures: &Figures) -> Markup {
+    let configured = HashSet::<_>::from_iter(entries.iter().flat_map(Entry::figure_names));
+    let rows = html! {
+        @for (name, summary) in figures.iter().filter(|(name, _)| !configured.contains(name)) {
+            tr { td { a href=(list::charts(name)) { (name) } } (figure_cells(Some(summary))) }
+        }
+    };
+    table(&figure_titles(&[t("Route", "路由")], &[]), &rows)
+}
+
+fn requests_fields() -> Markup {
+    html! {
+        (field(t("Path", "路径"), "path", "", "/shop/{*rest}"))
+        (field(t("Methods (optional)", "方法（可选）"), "methods", "", "GET, POST"))
+    }
+}
+
+fn route_form() -> Markup {
+    html! {
+        form.row.add #new-route method="post" action="preview" {
+            (requests_fields())
+            (field(t("Service or URL", "服务或 URL"), "target", "", "shop"))
+            (field(t("Host (optional)", "主机（可选）"), "host", "", "shop.example.com"))
+            (field(t("Rewrite (optional)", "路径重写（可选）"), "rewrite", "", "/{*rest}"))
+            (field(t("Timeout (optional)", "超时（可选）"), "timeout", "", "30s"))
+            button name="action" value="add-route" { (action_title("add-route")) }
+        }
+    }
+}
+
+fn limit_form() -> Markup {
+    let by = [
+        ("", t("each address", "每个地址")),
+        ("user", t("each user", "每个用户")),
+        ("route", t("all requests together", "所有请求合计")),
+    ];
+
+    let shared = [
+        ("", t("each gateway", "每个网关")),
+        ("true", t("all gateways together", "所有网关合计")),
+    ];
+    html! {
+        form.row.add #new-limit method="post" action="preview" {
+            (requests_fields())
+            (field(t("Rate", "速率"), "rate", "", "100/s"))
+            (select(t("For", "计数对象"), "by", "", &by))
+            (select(t("Counted by", "计数范围"), "shared", "", &shared))
+            button name="action" value="add-limit" { (action_title("add-limit")) }
+        }
+    }
+}
