@@ -9,6 +9,7 @@
 //! - [`restrictions`]: generated routes and access rules, against a model;
 //! - [`warnings`]: rules that cover less than they seem to;
 //! - [`survey`]: the list of routes with their states;
+//! - [`reference`]: the generated page of all keys, and the manual's examples;
 //! - [`sites`]: files, pages for errors, and the settings of single hosts;
 //! - [`auth_request`]: routes that ask a service;
 //! - [`verified_headers`]: generated routes to the same instances, against a model;
@@ -40,6 +41,7 @@ mod live_routes;
 mod own_endpoints;
 mod own_projects;
 mod policies;
+mod reference;
 mod request_table;
 mod restrictions;
 mod rule_bypasses;

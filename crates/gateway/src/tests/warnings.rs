@@ -8,16 +8,19 @@ use crate::{LiveFeatureSettings, cross_checks};
 
 /// The warnings about a table `gateway`, and about a list of access rules.
 pub(super) fn warnings(table: &Value, access: &Value) -> Vec<String> {
-    let tables: LiveFeatureSettings = serde_json::from_value(table.clone()).unwrap();
+    warnings_of(&serde_json::from_value(table.clone()).unwrap(), access)
+}
+
+pub(super) fn warnings_of(tables: &LiveFeatureSettings, access: &Value) -> Vec<String> {
     let key = json!({"id": "one", "algorithm": "HS256", "key": SECRET});
     let issuer = json!({"issuer": "test", "audience": "test", "keys": [key]});
     let auth = json!({"issuers": [issuer], "access": access});
     let auth: AuthSettings = serde_json::from_value(auth).unwrap();
 
     let all = [
-        cross_checks::advice(&tables),
+        cross_checks::advice(tables),
         auth.overlaps(),
-        cross_checks::about_access_rules(&tables, &auth),
+        cross_checks::about_access_rules(tables, &auth),
     ];
     all.concat().into_iter().map(|(_, text)| text).collect()
 }

@@ -39,15 +39,45 @@ pub(super) struct CorsSettings {
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 struct Fields {
+    /// The origins of the pages. `https://*.example.com` stands for all subdomains.
+    ///
+    /// Default: required
+    ///
+    /// Example: `{ origins: ["https://shop.example.com"] }`
     #[serde(deserialize_with = "origins")]
     origins: Vec<OriginPattern>,
+    /// The methods that the pages may use.
+    ///
+    /// Default: `GET`, `HEAD`, `POST`, `PUT`, `PATCH` and `DELETE`
+    ///
+    /// Example: `{ origins: ["https://shop.example.com"], methods: [GET] }`
     #[serde(default = "default_methods", deserialize_with = "method_names")]
     methods: Vec<String>,
+    /// The headers that the pages may send.
+    ///
+    /// Default: all
+    ///
+    /// Example: `{ origins: ["https://shop.example.com"], headers: [content-type] }`
     headers: Option<Vec<String>>,
+    /// The response headers that the pages may read, besides the gateway's own, such as `x-trace-id`.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ origins: ["https://shop.example.com"], exposed-headers: [x-total] }`
     #[serde(default)]
     exposed_headers: Vec<String>,
+    /// Whether browsers send cookies and client certificates.
+    ///
+    /// Default: `false`
+    ///
+    /// Example: `{ origins: ["https://shop.example.com"], credentials: true }`
     #[serde(default)]
     credentials: bool,
+    /// How long browsers remember the answer to a preflight.
+    ///
+    /// Default: `10m`
+    ///
+    /// Example: `{ origins: ["https://shop.example.com"], max-age: 1h }`
     #[serde(default = "default_max_age", deserialize_with = "max_age")]
     max_age: Duration,
 }

@@ -45,10 +45,25 @@ impl Default for WebSettings {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
+    /// The web pages of other sites that may call the gateway, as a table with the keys below.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ cors: { origins: ["https://shop.example.com"] } }`
     #[serde(default)]
     cors: Option<CorsSettings>,
+    /// Whether responses are compressed with gzip.
+    ///
+    /// Default: `true`
+    ///
+    /// Example: `{ compression: false }`
     #[serde(default = "compresses")]
     compression: bool,
+    /// The settings for some hosts, as a list of tables with the keys below.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ sites: [{ hosts: [shop.example.com], maintenance: true }] }`
     #[serde(default, deserialize_with = "sites")]
     sites: Vec<SiteSettings>,
 }

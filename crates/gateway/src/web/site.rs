@@ -23,16 +23,40 @@ pub(crate) const MAINTENANCE_PAGE: &str = "maintenance";
     expecting = "a table with `hosts`, and settings such as `error-pages`"
 )]
 pub(crate) struct SiteSettings {
+    /// The hosts of the site; also written as `host`. A request gets the site that names its host most
+    /// closely.
+    ///
+    /// Default: all hosts
+    ///
+    /// Example: `{ hosts: [shop.example.com] }`
     #[serde(default, alias = "host")]
     pub(crate) hosts: HostPatterns,
-    /// Replaces `web.cors`.
+    /// The web pages of other sites that may call these hosts, as a table with the keys below.
+    ///
+    /// Default: `gateway.web.cors`
+    ///
+    /// Example: `{ cors: { origins: ["https://shop.example.com"] } }`
     pub(super) cors: Option<CorsSettings>,
-    /// The keys are like `404`, `5xx` or [`MAINTENANCE_PAGE`].
+    /// The files that browsers get in place of the gateway's errors. A key is a status, `4xx`, `5xx` or
+    /// `maintenance`. The files must be within `--gateway-folders`.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ error-pages: { 404: /srv/www/404.html, 5xx: /srv/www/sorry.html } }`
     #[serde(default, deserialize_with = "error_pages")]
     pub(crate) error_pages: BTreeMap<String, PathBuf>,
+    /// Whether the site answers 503 `MAINTENANCE`.
+    ///
+    /// Default: `false`
+    ///
+    /// Example: `{ hosts: [shop.example.com], maintenance: true }`
     #[serde(default)]
     pub(crate) maintenance: bool,
-    /// The clients that are served during maintenance.
+    /// The IP addresses and networks that are still served during maintenance.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ maintenance: true, maintenance-exempt: [10.0.0.0/8] }`
     #[serde(default, deserialize_with = "networks")]
     pub(crate) maintenance_exempt: Vec<Network>,
 }

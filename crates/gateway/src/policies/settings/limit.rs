@@ -112,17 +112,49 @@ impl fmt::Display for Rate {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
+    /// The number of requests in a period of up to 24 hours.
+    ///
+    /// Default: required
+    ///
+    /// Example: `{ rate: 1000/h }`
     // With this attribute, serde reports the key as missing. Without it, `Rate` would get no value.
     #[serde(deserialize_with = "Rate::deserialize")]
     rate: Rate,
+    /// How many requests are allowed at once.
+    ///
+    /// Default: a tenth of the number in `rate`, but at least 5, and at most that number
+    ///
+    /// Example: `{ rate: 100/s, burst: 50 }`
     #[serde(default, deserialize_with = "burst")]
     burst: Option<NonZeroU32>,
+    /// Which requests are counted together: those of one `address`, of one `user`, with one value of a
+    /// header, or all of the `route`.
+    ///
+    /// Default: `address`
+    ///
+    /// Example: `{ rate: 100/s, by: { header: x-api-key } }`
     #[serde(default)]
     by: LimitBy,
+    /// Whether all gateways count together.
+    ///
+    /// Default: `false`
+    ///
+    /// Example: `{ rate: 100/s, shared: true }`
     #[serde(default)]
     shared: bool,
+    /// The limit is only for tokens with one of these scopes. For them, it replaces the limits without
+    /// `scopes`.
+    ///
+    /// Default: all clients
+    ///
+    /// Example: `{ rate: 1000/s, by: user, scopes: [partner] }`
     #[serde(default, deserialize_with = "scopes")]
     scopes: Vec<String>,
+    /// The IP addresses and networks that are not counted.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ rate: 100/s, exempt: [10.0.0.0/8] }`
     #[serde(default, deserialize_with = "networks")]
     exempt: Vec<Network>,
 }

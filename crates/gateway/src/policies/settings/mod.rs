@@ -49,8 +49,19 @@ impl PolicySettings {
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 struct Fields {
+    /// Whether requests are refused while the CPU is overloaded.
+    ///
+    /// Default: `false`
+    ///
+    /// Example: `{ load-shedding: true }`
     #[serde(default)]
     load_shedding: bool,
+    /// The policies, as a list of tables with the keys below. Only the policy with the most specific
+    /// path applies to a request.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ paths: [{ path: /**, limits: [100/s] }] }`
     #[serde(default, deserialize_with = "paths")]
     paths: CheckedRules<PathPolicy>,
 }

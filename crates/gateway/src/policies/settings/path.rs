@@ -61,19 +61,66 @@ pub(crate) struct PoolSettings {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
+    /// The paths that the policy is for, written as in a route.
+    ///
+    /// Default: required
+    ///
+    /// Example: `{ path: "/users/{id}", limits: [10/s] }`
     path: String,
+    /// The hosts that the policy is for; also written as `host`.
+    ///
+    /// Default: all hosts
+    ///
+    /// Example: `{ path: /**, hosts: [api.example.com], limits: [10/s] }`
     #[serde(default, alias = "host")]
     hosts: HostPatterns,
+    /// The methods that the policy is for. `GET` includes `HEAD`.
+    ///
+    /// Default: all methods
+    ///
+    /// Example: `{ path: /users, methods: [POST], limits: [10/s] }`
     #[serde(default, deserialize_with = "method_names")]
     methods: Vec<String>,
+    /// `direct` runs a request at once, `pool` lets it wait for a worker, and `guarded` is a pool
+    /// behind `limits`.
+    ///
+    /// Default: `direct`
+    ///
+    /// Example: `{ path: /reports/**, serve: pool }`
     #[serde(default)]
     serve: Serve,
+    /// The rate limits that a request must be within. Each is a rate, or a table with the keys below.
+    /// An empty list says that the limits of a wider policy are meant to end here.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ path: /**, limits: [100/s, 5000/h] }`
     limits: Option<Vec<LimitSettings>>,
+    /// How many requests of a pool run at the same time.
+    ///
+    /// Default: two for each CPU
+    ///
+    /// Example: `{ path: /reports/**, serve: pool, workers: 4 }`
     #[serde(default, deserialize_with = "workers")]
     workers: Option<NonZeroUsize>,
+    /// How many further requests may wait for a worker, up to 65536.
+    ///
+    /// Default: 1024
+    ///
+    /// Example: `{ path: /reports/**, serve: pool, queue: 100 }`
     queue: Option<usize>,
+    /// Whether load shedding refuses these requests last.
+    ///
+    /// Default: `false`
+    ///
+    /// Example: `{ path: /orders/**, critical: true }`
     #[serde(default)]
     critical: bool,
+    /// Whether a write with `Prefer: respond-async` runs in the background.
+    ///
+    /// Default: `false`
+    ///
+    /// Example: `{ path: /imports, respond-async: true }`
     #[serde(default, rename = "respond-async")]
     respond_async: bool,
 }

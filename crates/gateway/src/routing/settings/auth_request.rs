@@ -84,16 +84,58 @@ pub(super) enum AuthRequestSetting {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct Fields {
+    /// The service in the registry that is asked. Either this or `url` is required.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ service: login, path: /check }`
     service: Option<Parsed<ServiceName>>,
+    /// A server outside the registry that is asked, or a list of servers.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ url: "http://127.0.0.1:4180/oauth2/auth" }`
     url: Option<Urls>,
+    /// The certificates in PEM format that are trusted for a `url` with `https`.
+    ///
+    /// Default: the system's CAs
+    ///
+    /// Example: `{ url: "https://10.0.0.7/check", trust: "${LOGIN_CA}" }`
     trust: Option<Trust>,
+    /// The path of the question, which can have a query. It follows the path of `url`.
+    ///
+    /// Default: none; required unless `url` has a path
+    ///
+    /// Example: `{ service: login, path: "/check?group=staff" }`
     #[serde(default)]
     path: String,
+    /// The headers of the answer that the upstream gets. No client can send them to that upstream.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ service: login, path: /check, headers: [x-customer] }`
     #[serde(default)]
     headers: ParsedList<HeaderName>,
+    /// `http`, for a `service` whose registration names no protocol.
+    ///
+    /// Default: the registered protocol
+    ///
+    /// Example: `{ service: login, path: /check, protocol: http }`
     protocol: Option<String>,
+    /// Whether every client gets the body of a refusal. Otherwise, browsers get its HTML, and other
+    /// clients the gateway's JSON.
+    ///
+    /// Default: `false`
+    ///
+    /// Example: `{ service: login, path: /check, pass-body: true }`
     #[serde(default)]
     pass_body: bool,
+    /// The path or URL that browsers are sent to if the answer is 401. In its query, `{uri}` stands for
+    /// the path and query of the request, and `{url}` for its whole URL.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ service: login, path: /check, login: "/sign-in?next={uri}" }`
     login: Option<Parsed<Login>>,
 }
 

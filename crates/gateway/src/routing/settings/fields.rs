@@ -1,32 +1,29 @@
-//! Reads the settings of one route, and refuses those that contradict each other.
+//! Turns the keys of one route into its settings, and refuses those that contradict each other.
 
-use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
+use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
-use catena_middleware::{
-    client_address::Network,
-    path::{Methods, PathPattern, RuleCheck},
-};
-use catena_registry::{Scheme, ServiceName};
+use catena_middleware::path::{Methods, RuleCheck};
+use catena_registry::Scheme;
 use catena_transcode::{CallRules, GrpcMethod};
-use catena_util::de::quantity;
 use http::{HeaderName, StatusCode};
 use serde::{Deserialize, Deserializer, de::Error};
 
 use super::{
     Forwarding, RouteSettings, Template,
     auth_request::AuthRequestSetting,
-    calls::{Conventions, UnknownFields, claimed_fields},
+    calls::{Conventions, UnknownFields},
     conditions::{Conditions, Host},
     header_changes::{HeaderFields, is_unlikely_condition},
+    keys::Fields,
     networks::Networks,
-    parsed::{Parsed, ParsedList, invalid},
+    parsed::{Parsed, invalid},
     rewrite::Rewrite,
-    servers::{Trust, Urls},
+    servers::Urls,
     target::{GrpcTarget, Target, WeightedService},
     template::{PLACEHOLDERS, has_nginx_variable},
 };
 use crate::{
-    invalid::{method_names, table},
+    invalid::table,
     routing::{
         RESERVED_PATHS,
         files::{Folder, relative_path},
@@ -34,59 +31,6 @@ use crate::{
         single_writer,
     },
 };
-
-/// The settings as they are written.
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-struct Fields {
-    path: Parsed<PathPattern>,
-    host: Option<ParsedList<Host>>,
-    #[serde(default)]
-    hosts: ParsedList<Host>,
-    #[serde(default, deserialize_with = "method_names")]
-    methods: Vec<String>,
-    #[serde(default)]
-    headers: BTreeMap<String, String>,
-    #[serde(default)]
-    cookies: BTreeMap<String, String>,
-    service: Option<Parsed<ServiceName>>,
-    #[serde(default, deserialize_with = "super::target::services")]
-    services: Option<Vec<WeightedService>>,
-    url: Option<Urls>,
-    trust: Option<Trust>,
-    name: Option<Parsed<ServiceName>>,
-    grpc: Option<Parsed<GrpcTarget>>,
-    protocol: Option<Parsed<Scheme>>,
-    #[serde(default, deserialize_with = "claimed_fields")]
-    from_token: Option<BTreeMap<String, String>>,
-    unknown_fields: Option<Parsed<UnknownFields>>,
-    conventions: Option<Parsed<Conventions>>,
-    envelope: Option<bool>,
-    mirror: Option<Parsed<ServiceName>>,
-    rewrite: Option<Parsed<Rewrite>>,
-    timeout: Option<Parsed<Duration>>,
-    #[serde(default, deserialize_with = "byte_count")]
-    body_bytes_max: Option<NonZeroU64>,
-    preserve_host: Option<bool>,
-    decompress_requests: Option<bool>,
-    compress_responses: Option<bool>,
-    default_language: Option<bool>,
-    single_writer: Option<bool>,
-    #[serde(default)]
-    allow: ParsedList<Network>,
-    #[serde(default)]
-    deny: ParsedList<Network>,
-    #[serde(default)]
-    auth_request: AuthRequestSetting,
-    request_headers: Option<HeaderFields>,
-    response_headers: Option<HeaderFields>,
-    folder: Option<String>,
-    fallback: Option<String>,
-    html_pages: Option<bool>,
-    redirect: Option<String>,
-    status: Option<u16>,
-    body: Option<String>,
-}
 
 /// What answers the requests of a route.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -463,11 +407,6 @@ impl Fields {
             default_language: self.default_language.unwrap_or(default.default_language),
         }
     }
-}
-
-fn byte_count<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroU64>, D::Error> {
-    let parse = |text: &str| NonZeroU64::new(catena_text::bytes(text).ok()?);
-    quantity(from, parse, "a number of bytes above 0, such as 1MiB")
 }
 
 impl<'de> Deserialize<'de> for RouteSettings {

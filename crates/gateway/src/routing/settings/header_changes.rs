@@ -36,8 +36,23 @@ impl FromText for HeaderName {
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct HeaderFields {
+    /// Headers that replace those of the same name. An empty value only removes the header.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ set: { x-frame-options: DENY } }`
     set: BTreeMap<String, String>,
+    /// Headers that are added beside those of the same name.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ add: { vary: cookie } }`
     add: BTreeMap<String, String>,
+    /// The names of headers that are removed.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ remove: [server] }`
     remove: Vec<Parsed<HeaderName>>,
 }
 

@@ -6,6 +6,7 @@ mod calls;
 mod conditions;
 mod fields;
 mod header_changes;
+mod keys;
 mod list;
 mod networks;
 mod parsed;

@@ -140,6 +140,38 @@ impl<'de> Deserialize<'de> for Entry {
     }
 }
 
+/// An entry of `services` that is a table.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Fields {
+    /// The service in the registry.
+    ///
+    /// Default: required
+    ///
+    /// Example: `{ name: shop }`
+    name: Parsed<ServiceName>,
+    /// Its share of the requests, relative to the other entries. An entry with 0 gets requests only if
+    /// the others have no instance.
+    ///
+    /// Default: 1
+    ///
+    /// Example: `{ name: shop, weight: 8 }`
+    weight: Option<Weight>,
+    /// Selects the instances with this version.
+    ///
+    /// Default: all versions
+    ///
+    /// Example: `{ name: shop, version: "2.0" }`
+    version: Option<String>,
+    /// Selects the instances with these labels.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ name: shop, labels: { track: canary } }`
+    #[serde(default)]
+    labels: BTreeMap<String, String>,
+}
+
 /// Reads an entry of `services`.
 struct NameOrTable;
 
@@ -160,16 +192,6 @@ impl<'de> Visitor<'de> for NameOrTable {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<Entry, A::Error> {
-        #[derive(Deserialize)]
-        #[serde(deny_unknown_fields)]
-        struct Fields {
-            name: Parsed<ServiceName>,
-            weight: Option<Weight>,
-            version: Option<String>,
-            #[serde(default)]
-            labels: BTreeMap<String, String>,
-        }
-
         let Fields {
             name: Parsed(name),
             weight,
