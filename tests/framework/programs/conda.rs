@@ -1,4 +1,4 @@
-//! Kubernetes, its clients, Traefik and a server with the API of S3, from conda-forge.
+//! Kubernetes, its clients, Traefik, oauth2-proxy and a server with the API of S3, from conda-forge.
 
 use std::{path::PathBuf, process::Command};
 
@@ -31,6 +31,11 @@ pub fn seaweedfs() -> Result<PathBuf, MissingProgram> {
 /// The folder with `traefik`.
 pub fn traefik() -> Result<PathBuf, MissingProgram> {
     install("traefik", "traefik=3.7.1")
+}
+
+/// The folder with `oauth2-proxy`.
+pub fn oauth2_proxy() -> Result<PathBuf, MissingProgram> {
+    install("oauth2-proxy", "oauth2-proxy=7.15.1")
 }
 
 fn install(name: &'static str, packages: &str) -> Result<PathBuf, MissingProgram> {

@@ -46,7 +46,7 @@ mod sharding_proxy;
 mod tool;
 
 pub use cargo::cargo;
-pub use conda::{KUBERNETES_VERSION, helm, kubernetes, seaweedfs, traefik};
+pub use conda::{KUBERNETES_VERSION, helm, kubernetes, oauth2_proxy, seaweedfs, traefik};
 pub use database::{DatabaseKind, DatabaseServer};
 pub use earlier_release::{earlier_release, previous_release, previous_store};
 pub use envoy::envoy;

@@ -41,6 +41,7 @@ const CASES: &[&[Case]] = &[
     backup::arrangements::CASES,
     orders::shards::CASES,
     site::CERTIFICATE_CASES,
+    site::LOGIN_CASES,
     site::ROUTE_CASES,
     site::CASES,
     scaling::CASES,

@@ -7,11 +7,15 @@ use axum::{Router, routing::post};
 use catena_api::etcd::etcdserverpb::TxnRequest;
 use catena_app::data::{Database, Tables, now_ms, values};
 use catena_client::request::{Operation, put};
-use framework::{Suite, Target, Tool, case, http_request, with_time_limit};
+use framework::{Suite, Target, case, http_request, with_time_limit};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use super::{client::with_fields, install::script, start_alone, start_with_chain};
+use super::{
+    client::with_fields,
+    install::{run, script},
+    start_alone, start_with_chain,
+};
 use crate::{Case, TIME_LIMIT, fixture::Chain, poll};
 
 pub(super) const CASES: &[Case] = &[
@@ -27,21 +31,6 @@ pub(super) fn add(suite: &mut Suite) {
     if std::env::var_os("CATENA_CONSOLE_SCALE").is_some() {
         suite.add("console::scale".to_owned(), measure);
     }
-}
-
-/// Runs a script to its end, and returns its output.
-async fn run(script: &Tool, args: &[&str]) -> Result<String> {
-    let running = script.spawn(args)?;
-    // Each step of a script has a time limit of its own.
-    while !running.output().contains("script: ") {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    ensure!(
-        running.output().contains("script: passed"),
-        "{}",
-        running.output()
-    );
-    Ok(running.output())
 }
 
 async fn an_operator_uses_every_page(chain: &mut Chain) -> Result<()> {

@@ -1,7 +1,8 @@
-//! Installs the packages for the scripts that drive Chromium.
+//! Runs the scripts that drive Chromium, and installs their packages.
 
-use std::env;
+use std::{env, time::Duration};
 
+use anyhow::{Result, ensure};
 use framework::{
     Tool,
     programs::{MissingProgram, node_modules, root},
@@ -11,12 +12,27 @@ use framework::{
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
 /// A script of this directory.
-pub(super) fn script(name: &str) -> Result<Tool, MissingProgram> {
+pub(crate) fn script(name: &str) -> Result<Tool, MissingProgram> {
     let [script, modules, chromium] = paths(name)?;
     Ok(Tool::new("node".into())
         .leading_arg(&script)
         .env("NODE_PATH", &modules)
         .env("CHROMIUM", &chromium))
+}
+
+/// Runs a script to its end, and returns its output.
+pub(crate) async fn run(script: &Tool, args: &[&str]) -> Result<String> {
+    let running = script.spawn(args)?;
+    // Each step of a script has a time limit of its own.
+    while !running.output().contains("script: ") {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    ensure!(
+        running.output().contains("script: passed"),
+        "{}",
+        running.output()
+    );
+    Ok(running.output())
 }
 
 /// Like [`script`], as a command for a shell.

@@ -49,6 +49,7 @@ async fn an_order_outlives_its_gateway_and_a_failing_renewal_alerts(
     chain.set("gateway-acme-ca", &chain.path("pebble.pem"));
     std::fs::write(chain.path("eab"), format!("team:{BINDING_KEY}\r\n"))?;
     chain.set("gateway-acme-eab", &chain.path("eab"));
+    chain.set("gateway-acme-email", "admin@example.com");
 
     for (name, port) in ["first", "second"].into_iter().zip(plain) {
         chain.gateway.address = format!("127.0.0.1:{}", free_port());

@@ -1,11 +1,12 @@
 //! The gateway as the public entry of a team's own site. `cluster::own_site` follows `docs/gateway/site.md`.
 
 mod certificates;
+mod login_proxy;
 pub(crate) mod pebble;
 mod routes;
 mod upstream;
 
-use std::{env, fs};
+use std::{env, fs, path::PathBuf};
 
 use anyhow::Result;
 use framework::{Tool, case, catena_binary, programs::MissingProgram};
@@ -13,7 +14,10 @@ use framework::{Tool, case, catena_binary, programs::MissingProgram};
 use crate::{Case, fixture::Chain, poll};
 
 pub(crate) const CASES: &[Case] = &[case!(setups_of_nginx_and_caddy_give_the_same_responses)];
-pub(crate) use {certificates::CASES as CERTIFICATE_CASES, routes::CASES as ROUTE_CASES};
+pub(crate) use {
+    certificates::CASES as CERTIFICATE_CASES, login_proxy::CASES as LOGIN_CASES,
+    routes::CASES as ROUTE_CASES,
+};
 
 async fn setups_of_nginx_and_caddy_give_the_same_responses(_chain: &Chain) -> Result<()> {
     program("nginx")?;
@@ -25,14 +29,16 @@ async fn setups_of_nginx_and_caddy_give_the_same_responses(_chain: &Chain) -> Re
 }
 
 fn program(name: &'static str) -> Result<Tool, MissingProgram> {
+    find_program(name).map(Tool::new)
+}
+
+fn find_program(name: &'static str) -> Result<PathBuf, MissingProgram> {
     let path = env::var_os("PATH").unwrap_or_default();
     let folders = env::split_paths(&path).chain(["/usr/sbin".into()]);
     let found = folders
         .map(|folder| folder.join(name))
         .find(|file| file.is_file());
-    found
-        .map(Tool::new)
-        .ok_or_else(|| MissingProgram::new(name, "no such program on the PATH"))
+    found.ok_or_else(|| MissingProgram::new(name, "no such program on the PATH"))
 }
 
 /// The head and the body of a response. Spaces separate the arguments.
