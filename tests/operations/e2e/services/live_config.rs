@@ -241,13 +241,14 @@ async fn routes_are_applied_and_listed(f: &Fixture<'_>) -> Result<()> {
     ] {
         ensure!(all.contains(part), "{part}: {all}");
     }
-    let titles = "METHOD HOST PATH IF TARGET WEIGHT";
+    let titles = "METHOD HOST PATH IF TARGET WEIGHT STATE WHO";
     for (path, row) in [
         ("/people/7", configured.as_str()),
         ("/users/7", "GET * /users/{id} built in"),
     ] {
         let found = list(&["--path", path])?;
-        ensure!(found == format!("{titles} {row}"), "{found}");
+        let beginning = format!("{titles} {row} serving anyone Result: served by");
+        ensure!(found.starts_with(&beginning), "{found}");
     }
 
     operator.put_invalid("gateway", &format!("{route}timeout = 'soon'\n"))?;

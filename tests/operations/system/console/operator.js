@@ -74,6 +74,36 @@ async function publishAndRollBack(page) {
   await checkAccessibility(page);
 }
 
+async function keepFocusAndText(page) {
+  await page.getByLabel('Content', { exact: true }).fill('greeting: later');
+  const publish = button(page, 'Publish');
+  await publish.click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByText('+ greeting: later').waitFor();
+  for (const key of ['Tab', 'Tab', 'Tab', 'Tab', 'Shift+Tab', 'Shift+Tab', 'Shift+Tab', '/']) {
+    await page.keyboard.press(key);
+    assert.ok(await dialog.evaluate(open => open.contains(document.activeElement)), key);
+  }
+  await page.keyboard.press('Escape');
+  await publish.and(page.locator(':focus')).waitFor();
+
+  const question = page.waitForEvent('dialog').then(asked => asked.dismiss().then(() => asked.type()));
+  await link(page, 'Overview').click({ noWaitAfter: true });
+  assert.equal(await question, 'beforeunload');
+  assert.equal(await page.getByLabel('Content', { exact: true }).inputValue(), 'greeting: later');
+}
+
+async function explain(page) {
+  await page.goto('routes');
+  await page.getByLabel('URL or path to explain').fill('/orders/7');
+  await button(page, 'Explain').click();
+  await page.locator('#outcome', { hasText: 'served by catena-order' }).waitFor();
+  await checkAccessibility(page);
+
+  await page.goto('traces?name=POST%20/orders');
+  await page.getByRole('row', { name: /127\.0\.0\.1 \/orders 202/ }).first().waitFor();
+}
+
 run(process.argv[2], async page => {
   const errors = [];
   page.on('pageerror', error => errors.push(error.message));
@@ -84,6 +114,8 @@ run(process.argv[2], async page => {
   await checkAccessibility(page);
   await drain(page);
   await publishAndRollBack(page);
+  await keepFocusAndText(page);
+  await explain(page);
   await page.goto('leases');
   await page.getByRole('row', { name: /\/registry\/v1\/.* \d+ s \d+ s/ }).first().waitFor();
   await checkAccessibility(page);

@@ -11,6 +11,7 @@ use crate::{Case, fixture::Chain, poll};
 
 pub(super) const CASES: &[Case] = &[
     case!(routes_and_limits_are_added_and_have_figures),
+    case!(routes_that_cannot_serve_say_why),
     case!(a_canary_gets_a_share_and_is_taken_back),
 ];
 
@@ -140,6 +141,77 @@ async fn routes_and_limits_are_added_and_have_figures(chain: &mut Chain) -> Resu
         .wait_for("service?name=greeter", "Routes of the gateway")
         .await?;
     console.wait_for("changes", "Add limit").await.map(drop)
+}
+
+async fn routes_that_cannot_serve_say_why(chain: &mut Chain) -> Result<()> {
+    let folder = chain.path("www");
+    chain.set("gateway-folders", &folder);
+    let console = start(chain).await?;
+    start_greeter(chain, "1").await?;
+    let text = format!(
+        "gateway:
+  routes:
+    - {{ path: /hello, service: greeter }}
+    - {{ path: /absent, service: absent }}
+    - {{ path: /files/**, folder: '{folder}' }}
+    - {{ path: /staff/**, service: greeter, allow: 10.0.0.0/8 }}
+    - {{ path: /shop/**, host: old.test, service: greeter }}
+  web: {{ sites: [{{ host: old.test, maintenance: true }}] }}"
+    );
+    console
+        .change(console.edit("gateway", &text).await?)
+        .await?;
+
+    let expected = [
+        ("/shop/**", "maintenance", "anyone"),
+        ("/hello", "serving", "anyone"),
+        ("/absent", "no instance", "anyone"),
+        ("/files/**", "missing folder", "anyone"),
+        ("/staff/**", "serving", "from 10.0.0.0/8"),
+    ];
+    poll("the console and the command show the states", async || {
+        let page = console.get("routes").await.ok()?.body;
+        let table = chain.catena("routes").await.ok()?.ok().ok()?;
+        let lines = table.lines().skip(1).filter(|line| !line.is_empty());
+        for ((path, state, callers), line) in expected.into_iter().zip(lines) {
+            let row = between(&page, &format!("<code>{path}</code>"), "</tr>").ok()?;
+            let has_all = |text: &str| text.contains(state) && text.contains(callers);
+            (has_all(row) && has_all(line) && line.contains(path)).then_some(())?;
+        }
+        Some(())
+    })
+    .await?;
+
+    let refusal = "403 ADDRESS_NOT_ALLOWED";
+    console
+        .wait_for("routes?url=/staff/a&client=192.0.2.1", refusal)
+        .await?;
+    let explained = chain
+        .catena("routes --path /staff/a --client 192.0.2.1")
+        .await?
+        .ok()?;
+    assert!(
+        explained.contains(&format!("Result: {refusal}")),
+        "{explained}"
+    );
+
+    console.wait_for("", "is in maintenance").await?;
+    let status = chain.catena("status").await?.stdout;
+    assert!(status.contains("is in maintenance"), "{status}");
+
+    // The gateway's own figures are red in the topology, and so is the figure above it.
+    poll("the overview names the failing service", async || {
+        http_get(&chain.gateway.address, "/absent").await.ok()?;
+        let page = console.get("").await.ok()?.body;
+        let total = between(
+            &page,
+            "<div class=\"failed\"><dt>Highest error rate",
+            "</div>",
+        )
+        .ok()?;
+        (total.contains("gateway") && page.contains("tile failing")).then_some(())
+    })
+    .await
 }
 
 /// The fields of the button that takes version 2 back, in the split with this title.
