@@ -20,6 +20,8 @@ mod pattern;
 mod rules;
 mod scope_index;
 mod spelling;
+#[cfg(test)]
+mod tests;
 mod tree;
 
 #[doc(hidden)]
