@@ -30,7 +30,7 @@ pub(crate) const CHUNK_REVISIONS_MAX: usize = 1000;
 
 /// Maximum bytes of the changes in one chunk. A single revision may exceed the limit, since its
 /// changes stay together. It is above the default size of a fragment, as clients of etcd expect.
-pub(crate) const CHUNK_BYTES_MAX: usize = 4 << 20;
+const CHUNK_BYTES_MAX: usize = 4 << 20;
 
 /// Keys that one step of the seek visits.
 const SEEK_STEP_KEYS: usize = 1024;

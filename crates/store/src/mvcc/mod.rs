@@ -70,7 +70,7 @@ mod revision;
 mod txn;
 mod write_txn;
 
-pub(crate) use changes::{CHUNK_BYTES_MAX, CHUNK_REVISIONS_MAX};
+pub(crate) use changes::CHUNK_REVISIONS_MAX;
 pub(crate) use compaction::Compaction;
 pub use compaction::{CompactionSlice, ScannedSlice};
 pub(crate) use hash::hash_history;

@@ -14,13 +14,17 @@ use super::{
     event::EventBatch,
     stream::{Phase, Watch, WatchStream},
 };
-use crate::{
-    Fatal, ReadMeter,
-    mvcc::{CHUNK_BYTES_MAX, ReadView},
-};
+use crate::{Fatal, ReadMeter, mvcc::ReadView};
 
 /// A round ends after the watch with which it has visited this many keys.
 const ROUND_KEYS_MAX: usize = 16 << 10;
+
+/// The events of several revisions in one response have at most this size. With its header, the
+/// response then fits into the 4 MiB that gRPC clients accept by default.
+const RESPONSE_BYTES_MAX: usize = (4 << 20) - 1024;
+
+/// The tag and the length that precede each event in a response.
+const EVENT_PREFIX_BYTES: usize = 5;
 
 /// A part of the history. It contains every event of a watch up to the revision `last`.
 struct HistoryChunk {
@@ -147,7 +151,7 @@ impl Watch {
     }
 
     /// The events of a chunk that the watch wants, and the revision up to which they are complete.
-    /// Previous pairs make events larger, so this can be before the end of the chunk.
+    /// This is before the end of the chunk if they do not fit into one response.
     fn select_events(
         &self,
         chunk: &HistoryChunk,
@@ -157,6 +161,7 @@ impl Watch {
         let mut bytes = 0;
 
         for batch in &chunk.batches {
+            let earlier_events = events.len();
             for event in batch.events().take_while(|_| !view.is_stopped()) {
                 if self.filters.pass(event.kind()) && self.interval.contains(event.key()) {
                     let event = if self.prev_kv {
@@ -164,13 +169,18 @@ impl Watch {
                     } else {
                         event.plain()
                     };
-                    bytes += event.encoded_len();
+                    bytes += EVENT_PREFIX_BYTES + event.encoded_len();
                     events.push(event);
                 }
             }
 
-            if bytes >= CHUNK_BYTES_MAX {
-                return Ok((events, batch.revision));
+            if bytes > RESPONSE_BYTES_MAX {
+                // A revision is never split, so one that is too large by itself is sent whole.
+                if earlier_events == 0 {
+                    return Ok((events, batch.revision));
+                }
+                events.truncate(earlier_events);
+                return Ok((events, batch.revision - 1));
             }
         }
         Ok((events, chunk.last))

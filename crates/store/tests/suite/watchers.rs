@@ -484,8 +484,8 @@ fn previous_pairs_count_towards_the_size_of_messages() {
         assert_eq!(events(&mut synced), expected);
     }
 
-    // A watch that catches up receives events until they have 4 MiB.
-    for expected in [4, 2, 0] {
+    // A watch that catches up receives as many revisions as fit into 4 MiB.
+    for expected in [3, 3, 0] {
         assert_eq!(events(&mut late), expected);
     }
 }
