@@ -32,6 +32,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay before a renewal is tried again while the lease is being revoked or checkpointed.
 const PENDING_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
+/// How long an answer waits for the leader's store to apply the committed entries.
+const APPLY_WAIT_MAX: Duration = Duration::from_millis(200);
+
 /// The TTL of each renewed lease in seconds; 0 if the lease does not exist.
 type Ttls = Vec<i64>;
 
@@ -137,6 +140,7 @@ impl Server {
         for &id in ids {
             self.lessor.renew(received, id);
         }
+        self.wait_for_committed_revocations().await;
         self.clear_checkpoints(term, ids).await?;
 
         let began = self.runtime.clock.now();
@@ -155,6 +159,17 @@ impl Server {
             }
         }
         Ok(ttls)
+    }
+
+    /// A follower can apply a revocation, and confirm it to the client, before the leader has
+    /// applied it. The wait is limited, because a store that stalls must not cost clients their
+    /// leases.
+    async fn wait_for_committed_revocations(&self) {
+        tokio::select! {
+            biased;
+            _ = self.node.ensure_linearizable() => {}
+            () = self.runtime.clock.sleep(APPLY_WAIT_MAX) => {}
+        }
     }
 
     /// Clears the checkpoints of these leases in one command.
@@ -213,6 +228,7 @@ impl Server {
         // `NOT_PRIMARY_LESSOR` would end the request, because etcd's clients do not repeat it then.
         let try_again = |_| LeaderCallError::NotLeader;
         let term = self.confirm_leadership().await.map_err(try_again)?;
+        self.wait_for_committed_revocations().await;
         if !self.reader.has_lease(id) && !self.lease_exists(id).await.map_err(try_again)? {
             return Ok(None);
         }

@@ -188,6 +188,23 @@ async fn follower_forwards_lease_requests_to_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_knows_of_a_revocation_that_a_follower_has_confirmed() {
+    let cluster = Cluster::start().await;
+    let leader = &cluster.members[cluster.leader().await];
+    let follower = &cluster.members[cluster.follower().await];
+    let client = async |first_id: i64| {
+        for id in first_id..first_id + 20 {
+            grant(follower, id, 60).await;
+            let revoke = pb::LeaseRevokeRequest { id };
+            follower.lease().lease_revoke(revoke).await.unwrap();
+            let answers = tokio::join!(renew(leader, id), remaining(leader, id));
+            assert_eq!(answers, (0, -1));
+        }
+    };
+    tokio::join!(client(100), client(200), client(300), client(400));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopping_leader_passes_on_the_lease_deadlines() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
