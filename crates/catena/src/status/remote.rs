@@ -73,14 +73,18 @@ impl RemoteProbe {
             .filter(|member| find(&replies, member).is_none())
             .filter_map(|member| self.usable_url(member).cloned())
             .collect();
-        let left = limit.saturating_sub(begun.elapsed()).max(limit / 4) + read_time(&replies);
+        let at_endpoints = read_time(&replies);
+        let left = limit.saturating_sub(begun.elapsed()).max(limit / 4) + at_endpoints;
         replies.extend(self.ask(others, &mut unused, left).await);
 
         let quorum = match replies.iter().map(|reply| reply.quorum.clone()).max() {
             None | Some(Quorum::Unknown) => read_quorum(&self.client, true, begun + limit).await,
             Some(quorum) => quorum,
         };
-        store_state(quorum, &self.members, &replies)
+        let mut state = store_state(quorum, &self.members, &replies);
+        // A quick member is of no use to clients that have only the slow endpoints.
+        state.read_time = state.read_time.max(at_endpoints);
+        state
     }
 
     /// A password that the endpoints protect with TLS is not sent without it.
