@@ -1,6 +1,7 @@
 //! The commands that write folders for the same machines: `update` and `program`.
 
 use anyhow::Result;
+use catena_terminal::print_to_stderr;
 
 use super::instructions;
 use crate::{
@@ -22,6 +23,10 @@ pub(super) fn update(directory: &Directory, force: bool, days: u32) -> Result<St
     let plan = plan_for_same_hosts(directory, description::read(directory)?)?;
     if !force {
         checks::orders_stay(&plan)?;
+    }
+
+    for warning in checks::gaps_of_access_rules(directory)? {
+        print_to_stderr(format_args!("warning: {warning}"));
     }
 
     // The machines need the future certificates of a new program.

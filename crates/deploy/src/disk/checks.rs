@@ -6,6 +6,8 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use catena_app::auth::AuthSettings;
+use serde::Deserialize;
 
 use super::{
     directory::Directory,
@@ -65,6 +67,24 @@ pub(crate) fn settings_are_valid(directory: &Directory, plan: &Plan, check: Chec
         check(trial.path()).with_context(|| format!("invalid settings for {}", folder.host))?;
     }
     Ok(())
+}
+
+/// The warnings about access rules that cover less than they seem to.
+pub(crate) fn gaps_of_access_rules(directory: &Directory) -> Result<Vec<String>> {
+    #[derive(Deserialize)]
+    struct File {
+        auth: AuthSettings,
+    }
+
+    let text = read_if_exists(&directory.admin().join(AUTH_FILE))?.unwrap_or_default();
+    // Only a machine can read a file with placeholders. It logs the same warnings.
+    let Ok(File { auth }) = serde_yaml_ng::from_str(&text) else {
+        return Ok(Vec::new());
+    };
+    let gaps = auth.overlaps().into_iter();
+    Ok(gaps
+        .map(|(key, warning)| format!("{AUTH_FILE}: auth.{key}: {warning}"))
+        .collect())
 }
 
 /// Fails if a machine would stop using its SQLite files with orders.

@@ -12,6 +12,7 @@ use catena_renewal::{Renewals, is_renewal_of, now};
 use super::fixtures::{BINARY, describe, message};
 use crate::disk::{
     authority::read_certificate,
+    checks::gaps_of_access_rules,
     directory::Directory,
     folders::{self, add_client},
     renewals::renew_all,
@@ -152,4 +153,17 @@ fn only_other_machines_can_renew_a_certificate_and_for_thirty_years() {
     other.lock_out(held.key_id);
     other.merge(restored);
     assert_eq!(other.due(now()).count(), 0);
+}
+
+#[test]
+fn access_rule_that_is_no_prefix_gets_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let directory = create(&dir.path().join("new"), "a").unwrap();
+    assert_eq!(gaps_of_access_rules(&directory).unwrap(), [""; 0]);
+
+    let file = directory.admin().join("auth.yaml");
+    let rule = "  access: [{ path: /admin/, scopes: [admin] }]\n";
+    fs::write(&file, fs::read_to_string(&file).unwrap() + rule).unwrap();
+    let warnings = gaps_of_access_rules(&directory).unwrap().concat();
+    assert!(warnings.contains("write /admin/{*rest}"), "{warnings}");
 }
