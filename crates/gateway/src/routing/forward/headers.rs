@@ -9,13 +9,14 @@
 //! | `x-forwarded-for`, `-proto`, `-host` | the client's address, scheme and host |
 //! | `x-forwarded-prefix` | the start of the path that the route has removed |
 //! | `forwarded`, `x-real-ip`, other `x-forwarded-…` | removed: clients can send any value |
+//! | `x-original-url`, `x-rewrite-url` | removed: some frameworks serve that path instead of the checked one |
 //! | `expect` | removed: the gateway responds to it |
 //! | `traceparent`, `tracestate` | the span of the gateway |
 //! | `accept-language` | unchanged; if the client sends none, the language of the gateway's errors |
 //! | all others | unchanged |
 //!
-//! A proxy in front of the gateway, such as nginx, also sends `x-forwarded-…`, `forwarded` or
-//! `x-real-ip`. They are kept if the proxy is trusted.
+//! A proxy in front of the gateway, such as nginx, also sends `x-forwarded-…`, `forwarded`,
+//! `x-real-ip` or `x-original-url`. They are kept if the proxy is trusted.
 //!
 //! This code runs for every request. So one pass over the headers notes which ones are present, and
 //! only these are looked up again.
@@ -230,10 +231,12 @@ fn is_user_header(name: &str) -> bool {
     strip_prefix(name, "x-user-").is_some()
 }
 
-/// Whether proxies send the client's address, scheme or host in a header of this name.
+/// Whether proxies send the client's address, scheme, host or path in a header of this name.
 fn is_proxy_header(name: &str) -> bool {
     strip_prefix(name, "x-forwarded-").is_some()
         || strip_prefix(name, "x-real-ip") == Some("")
+        || strip_prefix(name, "x-original-url") == Some("")
+        || strip_prefix(name, "x-rewrite-url") == Some("")
         || name == "forwarded"
 }
 
