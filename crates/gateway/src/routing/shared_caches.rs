@@ -2,8 +2,8 @@
 
 use http::{HeaderMap, HeaderValue, header};
 
-/// The headers that some CDNs obey in place of `Cache-Control`.
-const OF_CDNS: [&str; 2] = ["cdn-cache-control", "surrogate-control"];
+/// The headers that some CDNs and nginx obey in place of `Cache-Control`.
+const OF_CDNS: [&str; 3] = ["cdn-cache-control", "surrogate-control", "x-accel-expires"];
 
 fn directives(headers: &HeaderMap) -> Vec<String> {
     let values = headers.get_all(header::CACHE_CONTROL).iter();

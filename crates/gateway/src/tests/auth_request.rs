@@ -182,8 +182,10 @@ async fn protected_response_is_not_for_shared_caches() {
         ("Public, s-maxage=9, max-age=5", "private, max-age=5"),
         ("no-store", "no-store"),
     ] {
-        shop.respond_with(Message::new("200", &[("cache-control", written)]));
+        let headers = [("cache-control", written), ("x-accel-expires", "600")];
+        shop.respond_with(Message::new("200", &headers));
         let response = client.call("GET", "/cart", None).await;
+        assert!(!response.headers.contains_key("x-accel-expires"));
         assert_eq!(response.headers["cache-control"], sent);
     }
 }

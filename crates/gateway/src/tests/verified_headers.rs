@@ -85,8 +85,11 @@ async fn verified_headers_agree_with_the_model() {
                 .await;
             assert_eq!(response.status, 200, "{response:?}");
 
+            // The gateway also checks the health of instances.
+            let mut requests = instances[index].1.take_requests().into_iter();
+            let request = requests.find(|it| it.line != "GET /readyz").unwrap();
+
             // An unrelated upstream may rely on the client's value.
-            let request = instances[index].1.take_requests().remove(0);
             assert_eq!(
                 has_forged(&request),
                 !is_vouched[index],

@@ -37,6 +37,9 @@ static AUTH_REQUEST_FAILED: Reason = Reason::new(
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long the gateway waits for a body that no client gets, only to use its connection again.
+const UNUSED_BODY_TIMEOUT: Duration = Duration::from_millis(100);
+
 /// An answer up to this size is read, so that a client can get it, and its connection can be used again.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
@@ -127,6 +130,13 @@ impl Gatekeeper {
         );
         let answer = sent.await.map_err(|error| failure().with_source(error))?;
         let (answer, body) = answer.into_parts();
+        let may_be_relayed =
+            !answer.status.is_success() && (self.settings.passes_body || is_page(&answer));
+        let deadline = if may_be_relayed {
+            deadline
+        } else {
+            Instant::now() + UNUSED_BODY_TIMEOUT
+        };
         let body = timeout_at(deadline, to_bytes(body, BODY_BYTES_MAX)).await;
 
         // With a `fallback` in `upstreams`, a failed call returns an earlier answer.
@@ -184,9 +194,8 @@ impl Gatekeeper {
             status => return Err(failure().with_source(format!("it has answered with {status}"))),
         };
 
-        let content_type = answer.headers.get(header::CONTENT_TYPE);
-        let is_page = content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
-        let wants_body = self.settings.passes_body || (is_page && accepts_html(request.headers()));
+        let wants_body =
+            self.settings.passes_body || (is_page(answer) && accepts_html(request.headers()));
         let has_body = wants_body && protocol == Protocol::Http && !body.is_empty();
         if has_body {
             refusal = Response::new(body.into());
@@ -201,6 +210,11 @@ impl Gatekeeper {
         }
         Ok(refusal)
     }
+}
+
+fn is_page(answer: &Parts) -> bool {
+    let content_type = answer.headers.get(header::CONTENT_TYPE);
+    content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"))
 }
 
 fn failure() -> Error {

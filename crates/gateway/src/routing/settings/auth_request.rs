@@ -44,14 +44,30 @@ impl AuthRequest {
 pub(in crate::routing) struct Login(String);
 
 impl Login {
+    /// Its path, unless it is a URL.
+    pub(super) fn local_path(&self) -> Option<&str> {
+        self.0
+            .split('?')
+            .next()
+            .filter(|path| path.starts_with('/'))
+    }
+
     /// `url` and `uri` are those of the refused request.
     pub(in crate::routing) fn location(&self, url: &str, uri: &str) -> String {
         let encode =
             |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
         self.0
             .replace("{url}", &encode(url))
-            .replace("{uri}", &encode(uri))
+            .replace("{uri}", &encode(&local_reference(uri)))
     }
+}
+
+/// The same page, in a spelling that no login page can take for another site, as it could `//a.test`.
+/// oauth2-proxy also drops a return path with two slashes in its query.
+fn local_reference(uri: &str) -> String {
+    let (path, query) = uri.split_at(uri.find('?').unwrap_or(uri.len()));
+    let path = path.trim_start_matches(['/', '\\']);
+    format!("/{path}{}", query.replace("//", "%2F%2F"))
 }
 
 impl FromText for Login {
@@ -90,7 +106,7 @@ struct Fields {
     ///
     /// Example: `{ service: login, path: /check }`
     service: Option<Parsed<ServiceName>>,
-    /// A server outside the registry that is asked, or a list of servers.
+    /// A server outside the registry that is asked, or a list of servers. A query belongs in `path`.
     ///
     /// Default: none
     ///
@@ -213,5 +229,23 @@ impl<'de> Visitor<'de> for TableOrOff {
         let fields = Fields::deserialize(MapAccessDeserializer::new(table))?;
         let request = fields.into_request().map_err(invalid::<A::Error>)?;
         Ok(AuthRequestSetting::On(request.into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn return_path_stays_on_the_site() {
+        for (uri, expected) in [
+            ("/", "/"),
+            ("/a/b?c=d", "/a/b?c=d"),
+            ("//other.test/x", "/other.test/x"),
+            ("/\\/other.test/x", "/other.test/x"),
+            ("/a?u=https://b.test/c", "/a?u=https:%2F%2Fb.test/c"),
+        ] {
+            assert_eq!(local_reference(uri), expected);
+        }
     }
 }

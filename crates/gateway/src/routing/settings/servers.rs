@@ -65,7 +65,7 @@ impl Urls {
 }
 
 impl FromText for Urls {
-    const EXPECTED: &'static str = "a URL that starts with the scheme http:// or https:// and has no user, query or parameter, such as https://shop.example.com/v1";
+    const EXPECTED: &'static str = "a URL that starts with the scheme http:// or https:// and has no user, query or parameter, such as https://shop.example.com/v1; the query of an `auth-request` belongs in its `path`";
 
     fn from_text(text: &str) -> Option<Self> {
         let (url, path) = BaseUrl::split(text)?;
