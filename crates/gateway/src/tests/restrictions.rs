@@ -319,7 +319,9 @@ async fn explanation_agrees_with_the_gateway() {
                 Outcome::Refused { status, .. } => status,
                 Outcome::Fails(_) | Outcome::Served(_) => 200,
             };
-            let response = client.call_with(method, &path, &[("host", host)], "").await;
+            // An explanation knows nothing about the body.
+            let headers = [("host", *host), ("content-type", "application/json")];
+            let response = client.call_with(method, &path, &headers, "").await;
             assert_eq!(
                 response.status, explained,
                 "{method} {host}{path} is `{outcome}` with {table}"

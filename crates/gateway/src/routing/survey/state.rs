@@ -2,10 +2,13 @@
 
 use std::fmt;
 
-use catena_registry::{Discovery, ServiceName, Status};
+use catena_registry::{Discovery, ServiceName, Status, balance::Selector};
 
 use super::Survey;
-use crate::routing::{RouteSettings, settings::Address};
+use crate::routing::{
+    RouteSettings,
+    settings::{Address, Target},
+};
 
 /// Whether a route can serve. The texts say why not.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +58,12 @@ impl Survey {
                 return state;
             }
         }
+        if let Target::Services(services) = &route.target {
+            let selections = services
+                .iter()
+                .map(|it| (it.name.as_str(), it.selector.clone()));
+            return self.state_of_selections(selections.collect()).await;
+        }
         if route.folder().is_none() {
             return self.state_of_services(&route.target.service_names()).await;
         }
@@ -68,28 +77,32 @@ impl Survey {
         }
     }
 
-    /// One service is enough, because a route passes a request on to its next service.
     pub(super) async fn state_of_services(&self, names: &[&str]) -> RouteState {
-        let mut state = RouteState::Serving;
-        for name in names {
-            match self.has_instance(name).await {
-                Ok(true) => return RouteState::Serving,
-                Ok(false) if matches!(state, RouteState::Unknown(_)) => {}
-                Ok(false) => {
-                    state = RouteState::NoInstance(format!(
-                        "no instance of {} is up",
-                        names.join(" or ")
-                    ));
-                }
-                Err(error) => {
-                    state = RouteState::Unknown(format!("cannot look up {name}: {error}"))
-                }
-            }
-        }
-        state
+        let selections = names.iter().map(|name| (*name, Selector::default()));
+        self.state_of_selections(selections.collect()).await
     }
 
-    async fn has_instance(&self, name: &str) -> catena_registry::Result<bool> {
+    /// One selection is enough, because a route passes a request on to its next service.
+    async fn state_of_selections(&self, selections: Vec<(&str, Selector)>) -> RouteState {
+        let mut absent = Vec::new();
+        let mut failed_lookup = None;
+        for (name, selector) in selections {
+            match self.has_instance(name, &selector).await {
+                Ok(true) => return RouteState::Serving,
+                Ok(false) if selector.is_empty() => absent.push(name.to_owned()),
+                Ok(false) => absent.push(format!("{name} with the route's version and labels")),
+                Err(error) => failed_lookup = Some(format!("cannot look up {name}: {error}")),
+            }
+        }
+
+        match failed_lookup {
+            Some(cause) => RouteState::Unknown(cause),
+            None if absent.is_empty() => RouteState::Serving,
+            None => RouteState::NoInstance(format!("no instance of {} is up", absent.join(" or "))),
+        }
+    }
+
+    async fn has_instance(&self, name: &str, selector: &Selector) -> catena_registry::Result<bool> {
         let found = self
             .registry
             .instances(&ServiceName::lenient(name)?)
@@ -97,6 +110,6 @@ impl Survey {
         Ok(found
             .instances
             .iter()
-            .any(|instance| instance.status == Status::Up))
+            .any(|instance| instance.status == Status::Up && selector.matches(instance)))
     }
 }
