@@ -22,6 +22,9 @@ const BALANCING_KEYS: [&str; 6] = ["balance", "hash-key", "zones", "subset", "la
 /// The most rules for one path and host that a check compares.
 const CANDIDATES_MAX: usize = 64;
 
+/// The most hosts of one route that a check tries.
+const HOSTS_MAX: usize = 8;
+
 /// A host that no rule names.
 const OTHER_HOST: &str = "other.invalid";
 
@@ -93,6 +96,8 @@ fn about_routes(tables: &LiveFeatureSettings, routes: &Routes<'_>) -> Vec<Advice
         gaps.into_iter()
             .map(|(route, warning)| (route.position, warning)),
     );
+
+    warnings.extend(tables.routes.detours());
 
     let warned = HashSet::<_>::from_iter(warnings.iter().map(|(position, _)| *position));
     for (position, path) in tables.routes.exact_fallbacks() {
@@ -201,7 +206,7 @@ impl<'a> Routes<'a> {
         Some(self.all[index])
     }
 
-    /// Finds the restrictions for some hosts that a client avoids by naming another host of the same route.
+    /// Finds the restrictions for some hosts that a client avoids by naming another host of the same site.
     fn other_hosts<'r, R: ListedRule>(
         &self,
         rules: &[&'r R],
@@ -215,29 +220,23 @@ impl<'a> Routes<'a> {
                 .serving(strict, &host)
                 .filter(|route| is_same_site(strict, route))?;
 
-            // The other hosts of a list or a wildcard are often other tenants, but `www` is the same site.
-            let route_hosts = route.scope().hosts;
-            let other = match host.strip_prefix("www.") {
-                _ if route_hosts.is_empty() => OTHER_HOST.to_owned(),
-                Some(domain) => domain.to_owned(),
-                None => format!("www.{host}"),
+            let is_decided = |other: &str| {
+                let mut on_other_host = index.covering(scope.path, other).take(CANDIDATES_MAX);
+                on_other_host.any(|found| {
+                    let found = rules[found];
+                    let is_as_strict =
+                        found.role() == Role::Restricts && !strict.differs_from(found);
+                    // A rule for exactly this path says what the other hosts get.
+                    is_as_strict || scope.path.covers(found.scope().path)
+                })
             };
-            let is_other_served = self
-                .serving(strict, &other)
-                .is_some_and(|found| std::ptr::eq(found, route));
+            let (other, route) = other_names(&host, route).find_map(|other| {
+                let found = self.serving(strict, &other)?;
+                let is_same = std::ptr::eq(found, route) || found.has_target_of(route);
+                (is_same && !is_decided(&other)).then_some((other, found))
+            })?;
 
-            let mut on_other_host = index.covering(scope.path, &other).take(CANDIDATES_MAX);
-            let is_decided = on_other_host.any(|found| {
-                let found = rules[found];
-                let is_as_strict = found.role() == Role::Restricts && !strict.differs_from(found);
-                // A rule for exactly this path says what the other hosts get.
-                is_as_strict || scope.path.covers(found.scope().path)
-            });
-            if !is_other_served || is_decided {
-                return None;
-            }
-
-            let remedy = if route_hosts.is_empty() {
+            let remedy = if route.scope().hosts.is_empty() {
                 "give that route its `hosts`, or restrict all hosts"
             } else {
                 "restrict that host too"
@@ -257,4 +256,16 @@ impl<'a> Routes<'a> {
             .filter(|rule| rule.role() == Role::Restricts);
         restrictions.filter_map(gap).collect()
     }
+}
+
+/// The hosts that may lead to the same site as `host`, which `route` serves. The other hosts of a wildcard
+/// are usually other tenants.
+fn other_names(host: &str, route: &RouteSettings) -> impl Iterator<Item = String> {
+    let twin = match host.strip_prefix("www.") {
+        Some(domain) => domain.to_owned(),
+        None => format!("www.{host}"),
+    };
+    let listed = route.scope().hosts.iter().take(HOSTS_MAX);
+    let listed = listed.filter(|name| !name.contains('*')).map(str::to_owned);
+    [OTHER_HOST.to_owned(), twin].into_iter().chain(listed)
 }

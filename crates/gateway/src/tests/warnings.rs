@@ -141,7 +141,7 @@ fn rules_that_say_what_they_mean_get_no_warning() {
 }
 
 #[test]
-fn restriction_of_one_host_warns_of_its_twin_with_www() {
+fn restriction_of_one_host_warns_of_the_other_hosts_of_its_route() {
     let routes =
         json!([{"path": "/**", "hosts": ["a.test", "www.a.test", "b.test"], "service": "shop"}]);
     let mut rule = json!({"path": "/admin/**", "hosts": ["a.test"], "strict": true});
@@ -153,7 +153,93 @@ fn restriction_of_one_host_warns_of_its_twin_with_www() {
     }
 
     rule["hosts"] = json!(["a.test", "www.a.test"]);
+    for found in for_each_kind(&json!([rule]), &routes) {
+        assert!(found.concat().contains("b.test/admin/x"), "{found:?}");
+    }
+
+    rule["hosts"] = json!(["a.test", "www.a.test", "b.test"]);
     assert_eq!(for_each_kind(&json!([rule]), &routes), [[""; 0]; 3]);
+}
+
+#[test]
+fn open_route_to_the_same_upstream_gets_a_warning() {
+    let route = |keys: Value| {
+        let mut route = json!({"path": "/**", "service": "shop"});
+        route
+            .as_object_mut()
+            .unwrap()
+            .extend(keys.as_object().unwrap().clone());
+        route
+    };
+    let all = route(json!({}));
+    let admin = route(json!({"path": "/admin/**", "allow": "10.0.0.0/8"}));
+    let second_version = route(json!({"path": "/v2/{*rest}", "rewrite": "/{*rest}"}));
+    let ask = json!({"url": "http://a/check", "login": "/in?rd={uri}"});
+
+    for (routes, expected) in [
+        (
+            json!([all, route(json!({"path": "/", "allow": "10.0.0.0/8"}))]),
+            "GET /x escapes it: write /{*rest}",
+        ),
+        (
+            json!([
+                all,
+                route(json!({"path": "/a/**", "methods": ["GET"], "allow": "10.0.0.0/8"}))
+            ]),
+            "POST /a/x escapes",
+        ),
+        (json!([admin, second_version]), "/v2/admin/x escapes"),
+        (
+            json!([all, {"path": "/admin/**", "status": 403}, second_version]),
+            "/v2/admin/x escapes",
+        ),
+        (
+            json!([
+                all,
+                route(
+                    json!({"path": "/in/{*rest}", "rewrite": "/admin/{*rest}", "allow": "10.0.0.0/8"})
+                )
+            ]),
+            "/admin/x escapes",
+        ),
+        (
+            json!([
+                route(json!({"host": "a.test"})),
+                route(json!({"host": "www.a.test"})),
+                {"host": "a.test", "path": "/admin/**", "status": 403},
+            ]),
+            "routes.1 also serves www.a.test/admin/x",
+        ),
+        (
+            json!([route(json!({"auth-request": ask}))]),
+            "/in needs a login itself",
+        ),
+    ] {
+        let found = warnings(&json!({"routes": routes}), &json!([]));
+        assert!(found.concat().contains(expected), "{routes}: {found:?}");
+    }
+
+    let closed = json!({"path": "/v2/admin/**", "status": 403});
+    let routes = json!([all, admin, second_version, closed]);
+    assert_eq!(warnings(&json!({"routes": routes}), &json!([])), [""; 0]);
+}
+
+#[test]
+fn restriction_of_a_method_can_be_repeated_for_a_route_inside() {
+    let delete =
+        |path| json!({"path": path, "methods": ["DELETE"], "service": "a", "allow": "10.0.0.0/8"});
+    let is_refused = |routes: Value| {
+        let tables: LiveFeatureSettings =
+            serde_json::from_value(json!({"routes": routes})).unwrap();
+        !tables.routes.warnings().is_empty()
+    };
+    let open = json!({"path": "/api/users/{id}", "service": "a"});
+    assert!(is_refused(json!([delete("/api/**"), open])));
+    assert!(!is_refused(json!([
+        delete("/api/**"),
+        open,
+        delete("/api/users/{id}")
+    ])));
 }
 
 #[test]

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `/admin/`, `/admin` or `/admin/{rest}`, meant like a location of nginx | `/admin/x/y` |
 //! | a restriction of `DELETE /api/{*rest}`, and a rule for `/api/users/{id}` | `DELETE /api/users/x` |
+//! | a restriction of `GET /admin/{*rest}`, and an open rule for `/{*rest}` | `POST /admin/x` |
 //! | a limit for `/{app}/login`, and a policy for `/api/{*rest}` | `/api/login` |
 //!
 //! These warnings are advice, and refuse nothing. So the work for each rule is limited, and a very long
@@ -108,6 +109,7 @@ pub fn find_gaps<'a, R: ListedRule>(rules: &[&'a R]) -> Vec<(&'a R, String)> {
 
     let gaps = rules.iter().flat_map(|&rule| {
         let mut warnings = BTreeSet::from_iter(list.short_path(rule));
+        warnings.extend(list.open_writes(rule));
         warnings.extend(list.ended_restrictions(rule));
         warnings.extend(list.overlaps(rule));
         warnings.into_iter().map(move |warning| (rule, warning))
@@ -170,6 +172,32 @@ impl<R: ListedRule> List<'_, R> {
         others.any(|index| {
             let other = self.rules[index];
             !std::ptr::eq(other, rule) && folder.covers(other.scope().path)
+        })
+    }
+
+    /// A warning if the rule restricts reading a folder, but a wider rule lets everyone write to it.
+    fn open_writes(&self, rule: &R) -> Option<String> {
+        let scope = rule.scope();
+        let is_folder = matches!(scope.path.segments().last(), Some(Segment::Rest(_)));
+        let is_for_reads =
+            scope.methods.contains(&Method::GET) && scope.methods.iter().all(Method::is_safe);
+        if rule.role() != Role::Restricts || !is_folder || !is_for_reads {
+            return None;
+        }
+
+        let host = scope.hosts.examples().next()?;
+        let wider = self
+            .covering(scope.path.segments(), &host)
+            .find(|other| other.scope().accepts(&Method::POST))?;
+        let is_accident = matches!(wider.role(), Role::Serves | Role::Opens)
+            && !scope.path.covers(wider.scope().path)
+            && rule.differs_from(wider);
+        is_accident.then(|| {
+            format!(
+                "{} is only for reads, so POST {host}{} escapes it: leave out `methods`",
+                rule.name(),
+                scope.path.example("x")
+            )
         })
     }
 
@@ -326,7 +354,13 @@ fn meant_folder<R: ListedRule>(rule: &R) -> Option<FolderGuess<'_>> {
     }
     let (last, above) = scope.path.segments().split_last()?;
     if written.ends_with('/') && !matches!(last, Segment::Rest(_)) {
-        return Some(whole(written.trim_end_matches('/'), false));
+        return Some(FolderGuess {
+            // Few sites restrict only their start page, but `location /` of nginx is the whole site.
+            is_deliberate_beside_folder: !(written == "/"
+                && role == Role::Restricts
+                && R::EXPECTS_PREFIXES),
+            ..whole(written.trim_end_matches('/'), false)
+        });
     }
 
     // A rule for some methods is usually meant for one endpoint.

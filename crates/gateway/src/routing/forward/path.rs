@@ -21,11 +21,7 @@ pub(super) fn for_service(
     }
 
     let uri = request.uri();
-    let mut target = match &route.rewrite {
-        Some(rewrite) => rewrite.apply(&route.path.parameters(uri.path())),
-        None => uri.path().to_owned(),
-    };
-    target.insert_str(0, &route.base_path);
+    let mut target = route.upstream_path(uri.path());
 
     let prefix = removed_prefix(uri.path(), &target);
     let prefix = prefix.and_then(|prefix| HeaderValue::from_bytes(prefix.as_bytes()).ok());
@@ -69,19 +65,9 @@ pub(super) async fn correct_location(
     }
 }
 
-/// Converts a path of the service, with its query, to the path that clients use. `None` if the route
-/// does not lead to this path, or its rewrite cannot be undone.
+/// The `Location` for a path of the service; `None` if the route does not lead to it.
 fn for_client(path: &str, route: &RouteSettings) -> Option<HeaderValue> {
-    let path = path.strip_prefix(route.base_path.as_str())?;
-    let path = match path.bytes().next() {
-        Some(b'/') => path.to_owned(),
-        None | Some(b'?' | b'#') => format!("/{path}"),
-        Some(_) => return None,
-    };
-    let path = match &route.rewrite {
-        Some(rewrite) => rewrite.undo(&route.path, &path)?,
-        None => path,
-    };
+    let path = route.client_path(path)?;
     // For browsers, `//name` and `/\name` are URLs of another site, also with tabs in between.
     let path = path.trim_start_matches(['/', '\\', '\t']);
     HeaderValue::try_from(format!("/{path}")).ok()

@@ -172,8 +172,26 @@ fn escaping(
 
     let escapes = |route: &&RouteSettings| {
         route.conditions.hosts.examples().any(|host| {
-            let mut around = restricted.covering(&route.path, &host);
-            around.any(|index| route.escapes_on(&host, &routes[index]))
+            let around = || {
+                restricted
+                    .covering(&route.path, &host)
+                    .map(|index| &routes[index])
+            };
+            // The restriction of a method can be repeated for the path of this route.
+            let is_kept = |method| {
+                around().any(|other| {
+                    other.conditions.methods.contains(method)
+                        && other.conditions() == 0
+                        && route.path.covers(&other.path)
+                        && other.conditions.hosts.rank(&host) >= route.conditions.hosts.rank(&host)
+                        && !route.escapes_on(&host, other)
+                })
+            };
+            around().any(|other| {
+                let methods = &other.conditions.methods;
+                route.escapes_on(&host, other)
+                    && (methods.is_empty() || !methods.iter().all(is_kept))
+            })
         })
     };
     let silent = routes.iter().filter(|route| is_silent(route));

@@ -4,6 +4,7 @@
 mod auth_request;
 mod calls;
 mod conditions;
+mod detours;
 mod fields;
 mod header_changes;
 mod keys;

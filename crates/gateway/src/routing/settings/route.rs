@@ -128,6 +128,31 @@ impl RouteSettings {
         upstreams
     }
 
+    /// The path that the upstream gets for the path of a request.
+    pub(in crate::routing) fn upstream_path(&self, path: &str) -> String {
+        let mut changed = match &self.rewrite {
+            Some(rewrite) => rewrite.apply(&self.path.parameters(path)),
+            None => path.to_owned(),
+        };
+        changed.insert_str(0, &self.base_path);
+        changed
+    }
+
+    /// Converts a path of the upstream, with its query, to the path that clients use. `None` if the route
+    /// does not lead to this path, or its rewrite cannot be undone.
+    pub(in crate::routing) fn client_path(&self, path: &str) -> Option<String> {
+        let path = path.strip_prefix(self.base_path.as_str())?;
+        let path = match path.bytes().next() {
+            Some(b'/') => path.to_owned(),
+            None | Some(b'?' | b'#') => format!("/{path}"),
+            Some(_) => return None,
+        };
+        match &self.rewrite {
+            Some(rewrite) => rewrite.undo(&self.path, &path),
+            None => Some(path),
+        }
+    }
+
     pub(in crate::routing) fn is_catch_all(&self) -> bool {
         matches!(self.path.segments(), [Segment::Rest(_)])
     }
