@@ -87,7 +87,9 @@ async fn verified_headers_agree_with_the_model() {
 
             // The gateway also checks the health of instances.
             let mut requests = instances[index].1.take_requests().into_iter();
-            let request = requests.find(|it| it.line != "GET /readyz").unwrap();
+            let request = requests
+                .find(|it| it.line == format!("GET /{position}"))
+                .unwrap();
 
             // An unrelated upstream may rely on the client's value.
             assert_eq!(

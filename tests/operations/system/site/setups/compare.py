@@ -11,6 +11,7 @@ request that the upstream received. Only these differences are normalised:
 
 - The body and media type of a server's own errors and redirects: clients act on the status.
 - The media type of a 204, which only Catena sends: the response has no content.
+- Cache-Control: private on a 401, which only Catena sends: no shared cache may store a refusal.
 - ETag values: they are opaque, so each server revalidates its own.
 - Relative and absolute Location on the same host: both resolve to one URL. nginx omits its test port.
 - Parameters of Content-Type: only the media type is compared.
@@ -176,6 +177,8 @@ def observe(port, method, url, options, headers):
     fields["content-type"] = media_type.replace("application/javascript", "text/javascript")
     if response.status == 204:
         del fields["content-type"]
+    if response.status == 401 and fields.get("cache-control") == "private":
+        fields["cache-control"] = None
     echo = json.loads(response.getheader("x-echo", "{}"))
     if response.status >= 300 and response.status != 304 and not echo:
         del fields["body"], fields["content-type"]
