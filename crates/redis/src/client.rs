@@ -230,6 +230,8 @@ mod tests {
             ("redis://localhost", true),
             ("redis://:secret@localhost:6380/1", true),
             ("rediss://user:secret@redis.example.com", true),
+            ("redis://:ab%2Fcd+ef=@localhost", true),
+            ("redis://:ab/cd+ef=@localhost", false),
             ("localhost:6379", false),
             ("redis://", false),
             ("redis://localhost/users", false),

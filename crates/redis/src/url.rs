@@ -16,7 +16,10 @@ pub enum UrlError {
     #[error("this program was built without support for Redis; build it with `--features redis`")]
     NotIncluded,
     /// The URL is malformed, or has another scheme.
-    #[error("expected redis://HOST:PORT, or rediss://HOST:PORT for TLS")]
+    #[error(
+        "expected redis://HOST:PORT, or rediss://HOST:PORT for TLS; percent-encode the special \
+         characters of a password, such as / as %2F"
+    )]
     Invalid,
 }
 
