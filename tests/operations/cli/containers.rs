@@ -98,6 +98,20 @@ fn variables_of_bitnami_work_or_stop_the_start() {
     private.wait_for("set --listen-client-urls http://0.0.0.0:2379");
 }
 
+#[test]
+fn own_start_script_sets_up_authentication() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let mut running = RunningProgram::start(member.command().envs([
+        ("IN_CATENA_IMAGE", "etcd"),
+        ("ALLOW_NONE_AUTHENTICATION", "no"),
+        ("ETCD_ROOT_PASSWORD", "one"),
+        ("CATENA_OWN_AUTH_SETUP", "yes"),
+    ]));
+    running.wait_for("ready to serve client requests");
+    succeed(&mut member.etcdctl(&["user", "add", "root:two"]));
+}
+
 /// Slow machines need such a timeout. The leader waits that long for the added member before it answers it.
 #[test]
 fn added_member_gets_its_place_with_a_long_election_timeout() {

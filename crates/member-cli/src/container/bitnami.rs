@@ -13,6 +13,10 @@ const CONFIG_FILE: &str = "/opt/bitnami/etcd/conf/etcd.yaml";
 
 const ALLOW_OPEN: &str = "ALLOW_NONE_AUTHENTICATION";
 
+/// Bitnami's image applies the variables for authentication only in its default command. With this one,
+/// the member leaves them to a team's own start script too.
+const OWN_SETUP: &str = "CATENA_OWN_AUTH_SETUP";
+
 pub(super) fn config_file() -> Option<String> {
     Path::new(CONFIG_FILE)
         .is_file()
@@ -37,6 +41,7 @@ pub(super) fn complete(values: &mut FlagValues) -> Result<()> {
 
     // Bitnami's image listens on all addresses, and starts only with one of these. etcd's own listens on loopback.
     let has_decided = is_yes(ALLOW_OPEN)
+        || has_own_auth_setup()
         || is_set(root_password::VARIABLE)
         || is_set(root_password::FILE_VARIABLE);
     if has_decided && !values.from_file {
@@ -48,6 +53,11 @@ pub(super) fn complete(values: &mut FlagValues) -> Result<()> {
 
 pub(crate) fn is_allowed_to_be_open() -> bool {
     is_yes(ALLOW_OPEN)
+}
+
+/// Whether a start script turns authentication on, so that the member must not.
+pub(crate) fn has_own_auth_setup() -> bool {
+    is_yes(OWN_SETUP)
 }
 
 /// The name of a variable that asks for authentication, if one is set.
@@ -67,8 +77,9 @@ fn is_forbidden_to_be_open() -> bool {
 /// Fails if a variable forbids a store without authentication.
 pub(crate) fn check_may_be_open() -> Result<()> {
     ensure!(
-        !is_forbidden_to_be_open(),
-        "{ALLOW_OPEN} asks for authentication: set {}, require client certificates on every port, or set {ALLOW_OPEN}=yes",
+        !is_forbidden_to_be_open() || has_own_auth_setup(),
+        "{ALLOW_OPEN} asks for authentication: set {}, require client certificates on every port, or set {ALLOW_OPEN}=yes; \
+         if your own start script turns authentication on, set {OWN_SETUP}=yes",
         root_password::VARIABLE
     );
     Ok(())

@@ -8,6 +8,6 @@ mod image;
 mod volumes;
 
 pub use bitnami::authentication_variable;
-pub(crate) use bitnami::{check_may_be_open, is_allowed_to_be_open};
+pub(crate) use bitnami::{check_may_be_open, has_own_auth_setup, is_allowed_to_be_open};
 pub(crate) use image::Image;
 pub use image::{check_member_of_services, is_inside, warn_about_settings};

@@ -12,6 +12,10 @@ const BYTES_MAX: usize = 72;
 
 /// Unlike others, these variables also count beside a configuration file: ignoring them would leave the store open.
 pub(super) fn read(flag: Option<&Path>) -> Result<Option<String>> {
+    if flag.is_none() && crate::container::has_own_auth_setup() {
+        return Ok(None);
+    }
+
     let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
     let file = flag.map(Into::into).or_else(|| variable(FILE_VARIABLE));
 
