@@ -218,7 +218,7 @@ fn restore(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
 fn import_from_etcd(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
     let database = shell_quoted(config.data_dir.join(ETCD_DATABASE));
     let data_dir = with_suffix(&config.data_dir, ".catena");
-    let wal_dir = wal_dir.map(|dir| with_suffix(dir, ".catena"));
+    let wal_dir = wal_dir.map(|dir| new_wal_dir(&config.data_dir, dir, container::is_inside()));
     let wal_flag = |dir| format!(" and `--wal-dir={}`", shell_quoted(dir));
     let wal_flag = wal_dir.as_ref().map(wal_flag).unwrap_or_default();
 
@@ -228,13 +228,19 @@ fn import_from_etcd(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
     };
 
     // A folder beside the data directory can be outside the volume.
-    if container::is_inside() && wal_dir.is_none() {
+    if container::is_inside() {
         let dir = shell_quoted(&config.data_dir);
+        let wal_flag = wal_flag.replacen(" and ", " with ", 1);
         return format!(
             "to import its data, stop that etcd, and run this in a shell of this image with the same \
              volume{same_file}: `{} --skip-hash-check && cd {dir} && mv member member.etcd && \
-             mv import/member . && rm -r import`, then start this container again",
-            restore_command(config, &database, &config.data_dir.join("import"), None)
+             mv import/member . && rm -r import`, then start this container again{wal_flag}",
+            restore_command(
+                config,
+                &database,
+                &config.data_dir.join("import"),
+                wal_dir.as_deref()
+            )
         );
     }
     format!(
@@ -244,6 +250,18 @@ fn import_from_etcd(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
         restore_command(config, &database, &data_dir, wal_dir.as_deref()),
         shell_quoted(&data_dir)
     )
+}
+
+/// The directory for the log of an imported store. In a container, it must stay in the same volume.
+fn new_wal_dir(data_dir: &Path, wal_dir: &Path, is_in_container: bool) -> PathBuf {
+    if !is_in_container {
+        with_suffix(wal_dir, ".catena")
+    } else if wal_dir.starts_with(data_dir.join("member")) {
+        // The import moves `member` aside.
+        data_dir.join("wal.catena")
+    } else {
+        wal_dir.join("catena")
+    }
 }
 
 /// The command that creates `data_dir` from a snapshot.
@@ -409,6 +427,17 @@ mod tests {
             "`catena restore {data_dir}/member/snap/db --name a --data-dir {data_dir}.catena "
         );
         assert!(text.contains(&command), "{text}");
+    }
+
+    #[test]
+    fn log_of_an_import_stays_in_its_volume() {
+        for (wal_dir, expected) in [
+            ("/wal", "/wal/catena"),
+            ("/data/member/wal", "/data/wal.catena"),
+        ] {
+            let found = new_wal_dir(Path::new("/data"), Path::new(wal_dir), true);
+            assert_eq!(found, Path::new(expected));
+        }
     }
 
     #[tokio::test]
