@@ -261,7 +261,7 @@ fn move_keeps_comments_orders_and_the_settings_of_each_machine() {
         "cluster.toml",
         "# A comment.\n[machines.\"10.0.0.1\"]\nzone = 'a'\n",
     );
-    cluster.succeed("move --hosts 10.0.0.2,10.0.0.9");
+    cluster.succeed("move --force --hosts 10.0.0.2,10.0.0.9");
     assert!(cluster.read("cluster.toml").contains("# A comment."));
 
     cluster.assert_has(
@@ -276,7 +276,7 @@ fn move_keeps_comments_orders_and_the_settings_of_each_machine() {
     );
     assert!(!cluster.path("machines/10.0.0.1").exists());
 
-    cluster.succeed("move --hosts 10.0.0.9");
+    cluster.succeed("move --force --hosts 10.0.0.9");
     cluster.assert_has("10.0.0.9", &["order.listen 10.0.0.9:2391"]);
 }
 
@@ -360,7 +360,7 @@ fn directory_of_0_3_0_keeps_its_settings() {
     cluster.succeed("update");
     assert_eq!(hosts.map(relevant), before);
 
-    cluster.succeed("move --hosts 10.0.0.1,10.0.0.2,10.0.0.3");
+    cluster.succeed("move --force --hosts 10.0.0.1,10.0.0.2,10.0.0.3");
     cluster.assert_has(
         "10.0.0.3",
         &[
@@ -421,7 +421,7 @@ fn move_locks_out_the_machines_whose_folders_are_lost() {
 
     cluster.refuses("rekey client reports", "is lost");
     cluster.refuses("lock-out client report", "not a folder of this cluster");
-    cluster.succeed("move --hosts 10.0.0.1,10.0.0.8,10.0.0.9");
+    cluster.succeed("move --force --hosts 10.0.0.1,10.0.0.8,10.0.0.9");
 
     let renewals = cluster.read("machines/10.0.0.8/renewals");
     let keys = issued.lines().map(|line| line.split_once(' ').unwrap());
@@ -443,4 +443,21 @@ fn renewal_by_hand_keeps_to_the_lifetime() {
     let end = |file| catena_tls::expiry(&cluster.path(file)).unwrap();
     let days = (end("admin/client.pem") - end("machines/10.0.0.1/member.pem")) / 86_400;
     assert!(days >= 274, "{days}");
+}
+
+/// Only Linux has further loopback addresses, at which the fixed port of a member is free.
+#[cfg(target_os = "linux")]
+#[test]
+fn move_does_not_lock_out_a_machine_that_is_serving() {
+    let [high, low] = framework::free_port().to_be_bytes();
+    let host = format!("127.89.{high}.{}", low.clamp(1, 254));
+    let cluster = Cluster(tempfile::tempdir().unwrap());
+    cluster.succeed(&format!("init --hosts {host}"));
+
+    let member = std::net::TcpListener::bind((host.as_str(), 2379)).unwrap();
+    cluster.refuses("move --hosts 127.88.0.1", &format!("serving: {host}."));
+    assert!(cluster.path(&format!("machines/{host}")).exists());
+
+    drop(member);
+    cluster.succeed("move --hosts 127.88.0.1");
 }

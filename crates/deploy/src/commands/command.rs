@@ -70,6 +70,9 @@ pub enum ClusterCommand {
         /// Names or IP addresses of the machines, separated by commas; new machines replace the omitted ones, in order
         #[arg(long, value_name = "HOSTS", value_delimiter = ',', required = true)]
         hosts: Vec<String>,
+        /// Lock the omitted machines out although their members are running
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         options: Options,
     },
@@ -157,9 +160,13 @@ fn run(command: &ClusterCommand, binary: Binary) -> Result<String> {
             let old = host.parse()?;
             machines::replace(&open(options)?, &old, &new, options.days)
         }
-        ClusterCommand::Move { hosts, options } => {
+        ClusterCommand::Move {
+            hosts,
+            force,
+            options,
+        } => {
             let hosts = parse_hosts(hosts)?;
-            machines::move_to(&open(options)?, &hosts, options.days)
+            machines::move_to(&open(options)?, &hosts, *force, options.days)
         }
         ClusterCommand::Program { program, options } => {
             update::add_program(&open(options)?, program, options.days)

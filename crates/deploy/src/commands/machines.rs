@@ -5,6 +5,7 @@
 
 use anyhow::{Context, Result, ensure};
 use catena_terminal::print_to_stderr;
+use catena_util::task::join_all;
 
 use super::instructions;
 use crate::{
@@ -139,15 +140,24 @@ fn replacement_report(plan: &Plan, old: &Host, new: &Host) -> String {
     report
 }
 
-pub(super) fn move_to(directory: &Directory, hosts: &[Host], days: u32) -> Result<String> {
+#[tokio::main(flavor = "current_thread")]
+pub(super) async fn move_to(
+    directory: &Directory,
+    hosts: &[Host],
+    force: bool,
+    days: u32,
+) -> Result<String> {
     let before = description::read(directory)?;
     let after = hosts::move_to(&before, hosts)?;
     let plan = folders::checked_plan(directory, after, None)?;
 
-    for host in directory.hosts_with_folders()? {
-        if !hosts.contains(&host) {
-            folders::retire(directory, &host)?;
-        }
+    let mut leaving = directory.hosts_with_folders()?;
+    leaving.retain(|host| !hosts.contains(host));
+    if !force {
+        ensure_stopped(&leaving).await?;
+    }
+    for host in &leaving {
+        folders::retire(directory, host)?;
     }
 
     // Machines and programs whose folders are lost get new keys. Clients keep theirs.
@@ -158,6 +168,24 @@ pub(super) fn move_to(directory: &Directory, hosts: &[Host], days: u32) -> Resul
     folders::write(directory, &plan, days)?;
 
     Ok(move_report(&plan, lost_keys))
+}
+
+/// A running machine is locked out as soon as a later command announces the lock-outs.
+async fn ensure_stopped(hosts: &[Host]) -> Result<()> {
+    let checks = hosts.iter().map(members::is_running);
+    let answers = join_all(checks).await;
+    let running = hosts
+        .iter()
+        .zip(answers)
+        .filter(|(_, is_running)| *is_running);
+    let running = Vec::from_iter(running.map(|(host, _)| host.to_string()));
+    ensure!(
+        running.is_empty(),
+        "this would lock out machines that are serving: {}. Stop their members first, or add --force. \
+         To try a backup, see \"Trying a backup\" in docs/operations/backup.md",
+        running.join(", ")
+    );
+    Ok(())
 }
 
 fn move_report(plan: &Plan, lost_keys: usize) -> String {
