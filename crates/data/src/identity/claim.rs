@@ -10,7 +10,7 @@
 //! A file has moved if no instance uses the other location. Instances that have crashed leave their
 //! claims behind, so the claimant waits until these claims expire, or show a sign of life.
 
-use std::time::Duration;
+use std::{future::pending, time::Duration};
 
 use catena_client::{
     Result, Session, SessionOptions,
@@ -18,6 +18,7 @@ use catena_client::{
     request::{self, Operation},
     slow_store::{grant_once, new_lease_id},
 };
+use tokio::time::sleep;
 
 use super::{
     DatabaseKeys,
@@ -30,6 +31,9 @@ use super::{
 
 /// How long a claim outlives an instance that was killed.
 pub(super) const CLAIM_TTL: Duration = Duration::from_secs(10);
+
+/// The pause before a failed watch of the keys starts again.
+const WATCH_RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) enum Answer {
     /// The claim lasts as long as the session.
@@ -170,14 +174,35 @@ impl Claimant {
 
     /// Completes when the claim is lost.
     pub(super) async fn hold(&self, session: &Session) {
-        match &self.copies {
-            Some(copies) => tokio::select! {
-                () = copies.keep_answering(&self.keys) => {}
-                _ = session.lost() => {}
-            },
-            None => {
-                session.lost().await;
+        let answer_copies = async {
+            match &self.copies {
+                Some(copies) => copies.keep_answering(&self.keys).await,
+                None => pending().await,
             }
+        };
+        let keys_are_deleted = async {
+            while self.wait_for_deletion(session.lease()).await.is_err() {
+                sleep(WATCH_RETRY_PAUSE).await;
+            }
+        };
+        tokio::select! {
+            () = answer_copies => {}
+            () = keys_are_deleted => {}
+            _ = session.lost() => {}
+        }
+    }
+
+    /// Completes when somebody has deleted the claim or the remembered identity. Without them, backups
+    /// would omit the database, and another instance could start with an empty one.
+    async fn wait_for_deletion(&self, lease: i64) -> Result<()> {
+        let mut watcher = self.keys.watch_deletions().await?;
+        loop {
+            let snapshot = self.keys.read().await?;
+            let has_claim = snapshot.claims.iter().any(|claim| claim.lease == lease);
+            if !has_claim || (snapshot.remembered.is_none() && !self.is_in_memory) {
+                return Ok(());
+            }
+            watcher.next().await?;
         }
     }
 

@@ -6,6 +6,7 @@
 //! | accepts the claim | serves |
 //! | refuses the claim | does not serve, until an operator's command makes the store remember its database |
 //! | fails later | keeps its last verdict, and claims again when the lease is lost |
+//! | loses the keys | keeps serving, and writes them again |
 //! | fails from the start | serves if the database was last confirmed |
 //! | cannot be reached from the start | also serves a database without a verdict |
 //!

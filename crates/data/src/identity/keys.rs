@@ -3,8 +3,11 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use catena_client::{
-    Kv, Result,
-    pb::{Compare, RequestOp, TxnRequest, compare::CompareResult},
+    Kv, Result, Watcher,
+    pb::{
+        Compare, RequestOp, TxnRequest, WatchCreateRequest, compare::CompareResult,
+        watch_create_request::FilterType,
+    },
     request::{self, Operation},
 };
 
@@ -189,6 +192,14 @@ impl DatabaseKeys {
 
     pub(super) fn remembered_key(&self, identity: &str) -> String {
         self.key(identity, "remembered")
+    }
+
+    pub(super) async fn watch_deletions(&self) -> Result<Watcher> {
+        let request = WatchCreateRequest {
+            filters: vec![FilterType::Noput.into()],
+            ..request::watch_prefix(self.prefix())
+        };
+        self.kv.watch(request).await
     }
 
     pub(super) async fn read(&self) -> Result<Snapshot> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use catena_client::{Kv, request};
 use catena_data::{Database, DatabaseKeys, IdentityGuard, Lease, is_transient, values};
 use catena_util::task::spawn;
 use framework::{Cluster, Setup, Target, case, wait_until};
@@ -15,6 +16,7 @@ use crate::{
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_database_has_one_owner),
+    case!(deleted_identity_is_written_again),
     case!(a_database_in_use_is_refused_with_another_store),
     case!(a_copy_on_a_server_does_not_serve_beside_its_original),
 ];
@@ -134,4 +136,23 @@ async fn a_database_in_use_is_refused_with_another_store(backend: &Backend) -> R
     let restarted = start().await?;
     let check = async || restarted.admission().check().ok();
     wait_until("the restarted instance serves", TIMEOUT, check).await
+}
+
+async fn deleted_identity_is_written_again(backend: &Backend) -> Result<()> {
+    let store = Cluster::start(Setup::new(Target::InProcess, 1)).await?;
+    let kv: std::sync::Arc<dyn Kv> = store.members[0].embedded().context("it is embedded")?;
+    let database = Database::connect(&backend.url().await?, &ITEMS).await?;
+    let keys = DatabaseKeys::new(kv.clone(), "default", "test");
+    let guard = IdentityGuard::start(&database, keys, false, "--database").await?;
+
+    for _ in 0..2 {
+        wait_until("the claim is in the store", TIMEOUT, async || {
+            let found = kv.range(request::get_prefix("/databases/")).await.ok()?;
+            (found.count > 0).then_some(())
+        })
+        .await?;
+        kv.delete_range(request::delete_prefix("/")).await?;
+    }
+    guard.admission().admit().await?;
+    Ok(())
 }
