@@ -8,6 +8,7 @@
 mod commands;
 mod generated;
 mod imports;
+mod key_roots;
 mod manifests;
 mod reliability;
 mod shared_build;

@@ -9,7 +9,6 @@ use tokio::time::sleep;
 
 use crate::{
     renewals::Renewals,
-    secrets::close_prefixes,
     sources::{
         chain::{Chain, OrderService},
         gateway::Gateway,
@@ -38,7 +37,6 @@ impl Console {
         orders: OrderService,
     ) -> Result<Arc<Self>, StartError> {
         let app = context.app();
-        close_prefixes(context.modules());
         let store = Arc::new(Store::new(
             app,
             context.modules(),

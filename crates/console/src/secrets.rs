@@ -1,9 +1,9 @@
 //! Keeps secrets off all pages. The editor shows numbered placeholders instead, and [`restore`] puts
 //! the secrets back before a publication.
 
-use std::{ops::Range, sync::OnceLock};
+use std::ops::Range;
 
-use catena_app::module::Module;
+use catena_key_roots::Root;
 use catena_middleware::Result;
 use catena_util::secrets::{
     document::{MARK, find},
@@ -14,23 +14,11 @@ use crate::{errors::invalid, language::t};
 
 pub(crate) const HIDDEN: &str = "‹hidden›";
 
-/// Secret keys, apart from those that modules declare. Gray rules have escaped documents; the page of
-/// their document shows them.
-const CLOSED_ROOTS: [&str; 1] = ["config-gray"];
-
-static CLOSED_PREFIXES: OnceLock<Vec<String>> = OnceLock::new();
-
-/// Collects the prefixes below which neither keys nor values are shown, before any page is served.
-pub(crate) fn close_prefixes(modules: &[&dyn Module]) {
-    let declared = modules.iter().flat_map(|module| module.key_prefixes());
-    let roots = declared.filter(|it| it.is_secret).map(|it| it.root);
-    let prefixes = roots.chain(CLOSED_ROOTS).map(|it| format!("/{it}/v1/"));
-    CLOSED_PREFIXES.get_or_init(|| prefixes.collect());
-}
-
+/// The prefix of a key, if neither keys nor values are shown below it.
 pub(crate) fn closed_prefix(key: &[u8]) -> Option<&'static str> {
-    let mut prefixes = CLOSED_PREFIXES.get()?.iter().map(String::as_str);
-    prefixes.find(|prefix| key.starts_with(prefix.as_bytes()))
+    Root::of(key)
+        .filter(|root| root.is_secret)
+        .map(|root| root.prefix)
 }
 
 /// A text without its secrets.
@@ -178,11 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn secret_prefixes_of_modules_are_closed() {
-        close_prefixes(&[
-            &catena_collector::CollectorModule,
-            &catena_scaler::ScalerModule,
-        ]);
+    fn secret_roots_are_closed() {
         assert_eq!(closed_prefix(b"/observe/v1/a/key"), Some("/observe/v1/"));
         assert_eq!(closed_prefix(b"/scaling/v1/a/log"), None);
     }

@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::module::{Module, Values};
+use catena_key_roots::Root;
 use catena_member_cli::{
     config::ServerSettings,
     rebuild::{create_with_owner_of_parent, unused_path},
@@ -35,18 +36,6 @@ use crate::{
     source::Source,
     sqlite,
 };
-
-/// The roots of keys whose leases belong to processes of the old cluster: registrations, the claims for
-/// databases, and what instances say about themselves.
-const OF_PROCESSES: [&str; 7] = [
-    "/registry/v1/",
-    "/registry-client/v1/",
-    "/microservices/",
-    "/services/",
-    "/databases/v1/",
-    "/config-listener/v1/",
-    "/observe/v1/",
-];
 
 /// The collector's keys that name the old machines, below its namespace. Its list of expected services stays, so that a service
 /// that nobody starts again raises an alert.
@@ -203,8 +192,8 @@ pub(super) fn token(manifest: &Manifest) -> String {
 }
 
 fn is_discarded(key: &[u8], has_lease: bool) -> bool {
+    let is_of_process = has_lease && Root::of(key).is_some_and(|root| root.is_of_processes);
     let key = String::from_utf8_lossy(key);
-    let is_of_process = has_lease && OF_PROCESSES.iter().any(|root| key.starts_with(root));
     let is_of_machine = key
         .strip_prefix("/observe/v1/")
         .and_then(|rest| rest.split_once('/'))

@@ -15,7 +15,7 @@ use crate::{
     language::t,
     params::Params,
     secrets::hide,
-    sources::protected::check_value,
+    sources::protected::{check_key, check_value},
     timeouts::part,
     view::{diff, notice},
 };
@@ -26,7 +26,7 @@ pub(super) async fn plan<'a>(
     params: &Params,
 ) -> Result<Plan<'a>> {
     let (store, deletes) = (&console.store, action == "delete-key");
-    let key = store.protected.check_key(params.bytes("key"))?.to_owned();
+    let key = check_key(params.bytes("key"))?.to_owned();
     let stored = store.get(key.clone()).await?;
     let (revision, lease) = stored
         .as_ref()

@@ -13,7 +13,7 @@ use crate::{
     secrets::{closed_prefix, hide_value, with_placeholders},
     sources::{
         keys::{Entry, Listing},
-        protected::check_value,
+        protected::{check_key, check_value},
     },
     timeouts::part,
     user::User,
@@ -118,9 +118,7 @@ pub(super) fn entries(listing: &Listing, params: &Params) -> Markup {
 pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let key = params.bytes("key");
     let versions = console.store.versions(key).await?;
-    let editor = user
-        .may_change
-        .then(|| editor(console, key, versions.first()));
+    let editor = user.may_change.then(|| editor(key, versions.first()));
 
     let audit_link = html! {
         @if user.may_change { p { a href=(link_to("audit", "target", key)) { (t("Who has changed this key?", "谁修改过此键？")) } } }
@@ -170,8 +168,8 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
 }
 
 /// The form for a key, or why it has none.
-fn editor(console: &Console, key: &[u8], current: Option<&KeyValueView>) -> Result<Markup> {
-    let key = console.store.protected.check_key(key)?;
+fn editor(key: &[u8], current: Option<&KeyValueView>) -> Result<Markup> {
+    let key = check_key(key)?;
     let value = check_value(current.map_or(&[], |kv| &kv.value))?;
     let base = current.map_or(0, |kv| kv.mod_revision).to_string();
     Ok(html! {

@@ -1,10 +1,10 @@
-//! [`Protected`]: the keys that the console does not write.
+//! The keys and values that the console does not write.
 //!
 //! Catena's own keys hold accounts, rules, addresses and the log of changes, and only their owners
 //! check the values. The store's permissions are no protection: the console must write some of these
 //! keys for its other changes, and has all rights in the process of a member.
 
-use catena_app::module::Module;
+use catena_key_roots::Root;
 use catena_middleware::Result;
 use catena_util::secrets::document::has_signing_keys;
 
@@ -14,65 +14,39 @@ use crate::{
     secrets::is_secret_key,
 };
 
-/// The roots of the service framework. With a suffix, as in `config-meta`, they are protected too.
-const FRAMEWORK_ROOTS: [&str; 4] = ["config", "databases", "nacos", "registry"];
-
-/// Registrations without a version in their keys. Kubernetes keeps its roles below `/registry/`.
-const REGISTRATIONS: [&str; 3] = ["/microservices/", "/registry/", "/services/"];
+/// Kubernetes keeps its roles here.
+const KUBERNETES: &str = "/registry/";
 
 /// The log of changes has room for the whole key.
 const KEY_CHARS_MAX: usize = 256;
 const VALUE_BYTES_MAX: usize = 256 << 10;
 
-pub(crate) struct Protected {
-    module_roots: Vec<&'static str>,
-}
+/// Returns a key as text, if it may be written. The answer does not depend on the store.
+pub(crate) fn check_key(key: &[u8]) -> Result<&str> {
+    let is_plain = |key: &&str| {
+        (1..=KEY_CHARS_MAX).contains(&key.chars().count()) && catena_text::printable(key) == *key
+    };
+    let Some(key) = str::from_utf8(key).ok().filter(is_plain) else {
+        return Err(invalid(t(
+            "the console changes only keys of 1 to 256 printable characters; use `catena etcdctl`",
+            "控制台只能修改由 1 到 256 个可打印字符组成的键；请使用 `catena etcdctl`",
+        )));
+    };
 
-impl Protected {
-    pub(super) fn new(modules: &[&dyn Module]) -> Self {
-        let declared = modules.iter().flat_map(|module| module.key_prefixes());
-        let module_roots = declared.map(|it| it.root).collect();
-        Self { module_roots }
-    }
-
-    /// Returns a key as text, if it may be written. The answer does not depend on the store.
-    pub(crate) fn check_key<'a>(&self, key: &'a [u8]) -> Result<&'a str> {
-        let is_plain = |key: &&str| {
-            (1..=KEY_CHARS_MAX).contains(&key.chars().count())
-                && catena_text::printable(key) == *key
-        };
-        let Some(key) = str::from_utf8(key).ok().filter(is_plain) else {
-            return Err(invalid(t(
-                "the console changes only keys of 1 to 256 printable characters; use `catena etcdctl`",
-                "控制台只能修改由 1 到 256 个可打印字符组成的键；请使用 `catena etcdctl`",
-            )));
-        };
-
-        let refusal = if self.is_own(key) {
-            t(
-                "this key belongs to Catena or to a service registry: change it on the page of its document or service, or with `catena ctl`",
-                "此键属于 Catena 或服务注册中心：请在对应文档或服务的页面修改，或使用 `catena ctl`",
-            )
-        } else if is_secret_key(key.as_bytes()) {
-            t(
-                "this key has the name of a secret: change it with `catena etcdctl`",
-                "此键的名称表明它是机密：请用 `catena etcdctl` 修改",
-            )
-        } else {
-            return Ok(key);
-        };
-        Err(failure(403, refusal))
-    }
-
-    fn is_own(&self, key: &str) -> bool {
-        let root = key.strip_prefix('/').and_then(|it| it.split_once("/v1/"));
-        let is_own = |(root, _): (&str, &str)| {
-            let family = root.split_once('-').map_or(root, |it| it.0);
-            !root.contains('/')
-                && (self.module_roots.contains(&root) || FRAMEWORK_ROOTS.contains(&family))
-        };
-        root.is_some_and(is_own) || REGISTRATIONS.iter().any(|it| key.starts_with(it))
-    }
+    let refusal = if Root::of(key.as_bytes()).is_some() || key.starts_with(KUBERNETES) {
+        t(
+            "this key belongs to Catena or to a service registry: change it on the page of its document or service, or with `catena ctl`",
+            "此键属于 Catena 或服务注册中心：请在对应文档或服务的页面修改，或使用 `catena ctl`",
+        )
+    } else if is_secret_key(key.as_bytes()) {
+        t(
+            "this key has the name of a secret: change it with `catena etcdctl`",
+            "此键的名称表明它是机密：请用 `catena etcdctl` 修改",
+        )
+    } else {
+        return Ok(key);
+    };
+    Err(failure(403, refusal))
 }
 
 /// Whether a browser returns a text unchanged: it has one kind of line ends, and no other control characters than tabs.

@@ -25,7 +25,7 @@ use catena_registry::{
 use futures_util::{TryFutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 
-use super::{protected::Protected, read_only::ReadOnly};
+use super::read_only::ReadOnly;
 use crate::{
     errors::{failure, invalid, unavailable},
     namespace,
@@ -57,7 +57,6 @@ pub(crate) struct Store {
     /// For reading documents, and for checking changes without storing them.
     pub(crate) documents: ConfigCenter,
     pub(crate) publisher: ConfigCenter,
-    pub(crate) protected: Protected,
     /// Works without a quorum. It is created on first use, because it polls the store.
     registry: OnceLock<Result<Registry, String>>,
     last_services: Mutex<Option<Vec<ServiceName>>>,
@@ -78,7 +77,6 @@ impl Store {
             health,
             documents: config_center(reader.clone(), modules, Some(app)),
             publisher: config_center(app.kv(), modules, Some(app)),
-            protected: Protected::new(modules),
             reader,
             registry: OnceLock::new(),
             last_services: Mutex::default(),

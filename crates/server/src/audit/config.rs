@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use catena_key_roots::Root;
+
 /// The settings of a member's audit log.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -18,25 +20,6 @@ pub struct AuditConfig {
     pub routine_prefixes: Vec<String>,
 }
 
-/// The keys that services write all day: registrations in all layouts with a prefix, reports of
-/// their state, and the data of requests.
-const ROUTINE_PREFIXES: [&str; 14] = [
-    "/registry/v1/",
-    "/registry-client/v1/",
-    "/microservices/",
-    "/services/",
-    "/config-listener/v1/",
-    "/databases/v1/",
-    "/observe/v1/",
-    "/scaling/v1/",
-    "/regions/v1/",
-    "/console/v1/",
-    "/limits/v1/",
-    "/idempotency/v1/",
-    "/jobs/v1/",
-    "/chat/v1/",
-];
-
 impl AuditConfig {
     /// The smallest limit for the files.
     pub const BYTES_MIN: u64 = 1 << 20;
@@ -52,8 +35,8 @@ impl AuditConfig {
     }
 
     pub(super) fn has_routine_prefix(&self, key: &[u8]) -> bool {
-        let configured = self.routine_prefixes.iter().map(String::as_str);
-        let mut prefixes = ROUTINE_PREFIXES.into_iter().chain(configured);
-        prefixes.any(|prefix| key.starts_with(prefix.as_bytes()))
+        let mut configured = self.routine_prefixes.iter();
+        Root::of(key).is_some_and(|root| root.is_routine)
+            || configured.any(|prefix| key.starts_with(prefix.as_bytes()))
     }
 }

@@ -1,0 +1,263 @@
+//! Internal: the table of the keys that Catena itself keeps in the store.
+//!
+//! A recovery, a restore, the console and the audit log look a key up here, and keep no lists of their own.
+//! A key outside the table belongs to an application. The console writes no key of the table.
+//!
+//! Most keys have the form `/ROOT/v1/NAMESPACE/NAME`.
+
+/// What a key is. That decides whether an earlier value may return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Any earlier value is valid.
+    Data,
+    /// A change must also revoke the account's tokens.
+    Account,
+    /// A change must be validated, and gets a new version.
+    Document,
+    /// An earlier version of a document. It never changes.
+    History,
+    /// It is written with its document, and fits no other version.
+    OfDocument,
+    /// Access ends when such a key is added, so it must never be removed.
+    Revocation,
+    /// Access ends when such a key is deleted, so an old one must not return.
+    Grant,
+    /// A random secret that processes share. They create a missing one, and follow a new one.
+    SharedSecret,
+    /// The database that a service uses. A service must not get a second one.
+    DatabaseIdentity,
+    /// It describes the running system, so an old value is wrong.
+    State,
+}
+
+/// The keys that begin with one prefix.
+#[derive(Debug)]
+pub struct Root {
+    /// The start of its keys.
+    pub prefix: &'static str,
+    /// The kind of its keys, except for those in `parts`.
+    kind: Kind,
+    /// The keys of other kinds. A name that ends with a slash is a folder.
+    parts: &'static [(&'static str, Kind)],
+    /// Whether its keys belong to a namespace.
+    has_namespaces: bool,
+    /// Whether the console hides its keys and their values.
+    pub is_secret: bool,
+    /// Whether services write it all day, so that the audit log leaves these writes out.
+    pub is_routine: bool,
+    /// Whether its leases belong to processes, so that a restore deletes their keys.
+    pub is_of_processes: bool,
+}
+
+/// All roots.
+pub const ROOTS: [Root; 31] = [
+    // The registry.
+    root("/registry/v1/", Kind::Data).routine().of_processes(),
+    root("/registry-client/v1/", Kind::Data)
+        .routine()
+        .of_processes(),
+    root("/registry-override/v1/", Kind::Data),
+    root("/registry-service/v1/", Kind::Data),
+    root("/microservices/", Kind::Data)
+        .global()
+        .routine()
+        .of_processes(),
+    root("/services/", Kind::Data)
+        .global()
+        .routine()
+        .of_processes(),
+    root("/nacos/v1/", Kind::Data).global(),
+    root("/nacos-service/v1/", Kind::Data),
+    // Configuration documents. A gray rule contains an escaped document, in which no secret can be found.
+    root("/config/v1/", Kind::Document),
+    root("/config-meta/v1/", Kind::OfDocument),
+    root("/config-history/v1/", Kind::History),
+    root("/config-gray/v1/", Kind::OfDocument).secret(),
+    root("/config-schema/v1/", Kind::Data),
+    root("/config-listener/v1/", Kind::State)
+        .routine()
+        .of_processes(),
+    // Access.
+    root("/auth/v1/", Kind::Grant).secret().with(&[
+        ("accounts/", Kind::Account),
+        ("revoked/", Kind::Revocation),
+        ("visitor-key", Kind::SharedSecret),
+    ]),
+    root("/certificates/v1/", Kind::State)
+        .global()
+        .with(&[("locked-out/", Kind::Revocation)]),
+    root("/mesh/v1/", Kind::Data)
+        .secret()
+        .with(&[("tokens/", Kind::Grant), ("query-key", Kind::SharedSecret)]),
+    // The gateway.
+    root("/acme/v1/", Kind::Data).secret(),
+    root("/gateway/v1/", Kind::Data),
+    root("/idempotency/v1/", Kind::Data).secret().routine(),
+    root("/jobs/v1/", Kind::Data).secret().routine(),
+    root("/limits/v1/", Kind::Data).routine(),
+    // Services and their databases.
+    root("/chat/v1/", Kind::Data).routine(),
+    root("/users/v1/", Kind::Data),
+    root("/order-chain/v1/", Kind::Data)
+        .secret()
+        .with(&[("key", Kind::SharedSecret)]),
+    root("/databases/v1/", Kind::DatabaseIdentity)
+        .routine()
+        .of_processes(),
+    // Operations.
+    root("/backup/v1/", Kind::State)
+        .secret()
+        .with(&[("key", Kind::SharedSecret)]),
+    root("/observe/v1/", Kind::State)
+        .secret()
+        .routine()
+        .of_processes()
+        .with(&[
+            ("ingest-key", Kind::SharedSecret),
+            ("query-key", Kind::SharedSecret),
+        ]),
+    root("/console/v1/", Kind::Data).routine(),
+    root("/regions/v1/", Kind::State).secret().routine(),
+    root("/scaling/v1/", Kind::Data).routine(),
+];
+
+const fn root(prefix: &'static str, kind: Kind) -> Root {
+    Root {
+        prefix,
+        kind,
+        parts: &[],
+        has_namespaces: true,
+        is_secret: false,
+        is_routine: false,
+        is_of_processes: false,
+    }
+}
+
+impl Root {
+    /// The root of a key; `None` for a key of an application.
+    pub fn of(key: &[u8]) -> Option<&'static Self> {
+        ROOTS
+            .iter()
+            .find(|root| key.starts_with(root.prefix.as_bytes()))
+    }
+
+    const fn with(mut self, parts: &'static [(&'static str, Kind)]) -> Self {
+        self.parts = parts;
+        self
+    }
+
+    const fn global(mut self) -> Self {
+        self.has_namespaces = false;
+        self
+    }
+
+    const fn secret(mut self) -> Self {
+        self.is_secret = true;
+        self
+    }
+
+    const fn routine(mut self) -> Self {
+        self.is_routine = true;
+        self
+    }
+
+    const fn of_processes(mut self) -> Self {
+        self.is_of_processes = true;
+        self
+    }
+}
+
+/// A key, split as the table says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Key<'a> {
+    /// What it is. The keys of applications are [`Kind::Data`].
+    pub kind: Kind,
+    /// Empty if it has none.
+    pub namespace: &'a str,
+    /// What follows its root, its namespace and its folder in the table.
+    pub name: &'a str,
+}
+
+impl<'a> Key<'a> {
+    /// Looks a key up.
+    pub fn of(key: &'a [u8]) -> Self {
+        Self::own(key).unwrap_or(Self {
+            kind: Kind::Data,
+            namespace: "",
+            name: "",
+        })
+    }
+
+    fn own(key: &'a [u8]) -> Option<Self> {
+        let root = Root::of(key)?;
+        let rest = str::from_utf8(&key[root.prefix.len()..]).ok()?;
+        let (namespace, rest) = if root.has_namespaces {
+            rest.split_once('/')?
+        } else {
+            ("", rest)
+        };
+
+        let part = root.parts.iter().find_map(|(part, kind)| {
+            let name = rest.strip_prefix(part)?;
+            (part.ends_with('/') || name.is_empty()).then_some((*kind, name))
+        });
+        let (kind, name) = part.unwrap_or((root.kind, rest));
+        Some(Self {
+            kind,
+            namespace,
+            name,
+        })
+    }
+}
+
+/// The keys of the [shared secrets](Kind::SharedSecret) of a namespace.
+pub fn shared_secrets(namespace: &str) -> Vec<String> {
+    let mut keys = Vec::new();
+    for root in &ROOTS {
+        let parts = root
+            .parts
+            .iter()
+            .filter(|(_, kind)| *kind == Kind::SharedSecret);
+        keys.extend(parts.map(|(name, _)| format!("{}{namespace}/{name}", root.prefix)));
+    }
+    keys
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_has_the_kind_of_its_part_or_of_its_root() {
+        for (key, kind, namespace, name) in [
+            ("/auth/v1/a/accounts/bob", Kind::Account, "a", "bob"),
+            ("/auth/v1/a/sessions/7", Kind::Grant, "a", "sessions/7"),
+            ("/certificates/v1/locked-out/7", Kind::Revocation, "", "7"),
+            ("/backup/v1/a/key", Kind::SharedSecret, "a", ""),
+            ("/backup/v1/a/keys", Kind::State, "a", "keys"),
+            ("/config/shop", Kind::Data, "", ""),
+        ] {
+            assert_eq!(
+                Key::of(key.as_bytes()),
+                Key {
+                    kind,
+                    namespace,
+                    name
+                }
+            );
+        }
+    }
+
+    #[test]
+    fn every_key_has_one_root_and_secrets_are_hidden() {
+        for root in &ROOTS {
+            let wider = ROOTS
+                .iter()
+                .filter(|other| root.prefix.starts_with(other.prefix));
+            assert_eq!(wider.count(), 1, "{}", root.prefix);
+        }
+        for key in shared_secrets("a") {
+            assert!(Root::of(key.as_bytes()).unwrap().is_secret, "{key}");
+        }
+    }
+}

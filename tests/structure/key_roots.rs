@@ -1,0 +1,47 @@
+//! Every root of the keys that Catena writes is in the table of `catena-key-roots`.
+
+use catena_key_roots::Root;
+
+use crate::sources::production;
+
+/// Paths of HTTP that look like keys.
+const OF_HTTP: [&str; 1] = ["api"];
+
+/// The roots that a line names, as in `"/users/v1/…"` or `const KEY_ROOT: &str = "users"`.
+fn roots_in(line: &str) -> Vec<&str> {
+    let is_name = |name: &&str| {
+        name.bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte == b'-')
+    };
+    let in_keys = line
+        .split("\"/")
+        .skip(1)
+        .filter_map(|text| Some(text.split_once("/v1/")?.0));
+    let declared = [
+        "KEY_ROOT: &str = \"",
+        "KeyPrefix::visible(\"",
+        "KeyPrefix::secret(\"",
+    ]
+    .into_iter()
+    .filter_map(|start| line.split_once(start)?.1.split('"').next());
+    in_keys.chain(declared).filter(is_name).collect()
+}
+
+#[test]
+fn every_root_is_in_the_table() {
+    let mut checked = 0;
+    for source in production("crates") {
+        for (number, line) in &source.lines {
+            for name in roots_in(line) {
+                let is_listed = Root::of(format!("/{name}/v1/").as_bytes()).is_some();
+                assert!(
+                    is_listed || OF_HTTP.contains(&name),
+                    "{}:{number}: /{name}/v1/",
+                    source.path
+                );
+                checked += 1;
+            }
+        }
+    }
+    assert!(checked > 60, "{checked}");
+}
