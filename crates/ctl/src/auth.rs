@@ -13,7 +13,12 @@ use catena_app::{
     auth::{self, Account, Accounts, AuthSettings, ProgramTokens},
     module::{CONFIG_KEY_VARIABLE, parse, table},
 };
-use catena_client::Kv;
+use catena_client::{
+    Kv,
+    pb::TxnRequest,
+    request::{self, Operation},
+};
+use catena_key_roots::shared_secrets;
 use catena_member_cli::server::shell_quoted;
 use catena_registry::config::Format;
 use catena_telemetry::log::timestamp;
@@ -101,6 +106,10 @@ pub(crate) enum Command {
         #[arg(long, value_name = "NAME")]
         subject: Vec<String>,
     },
+    /// Replace the random secrets that Catena's processes share through the store
+    ///
+    /// One of them fetches backups. The old values stop working within seconds.
+    ReplaceSecrets,
 }
 
 // Where the settings are. A doc comment would replace the help text of the subcommands.
@@ -142,7 +151,8 @@ impl Command {
             | Self::Ls
             | Self::Rm { .. }
             | Self::Tokens { .. }
-            | Self::Revoke { .. } => true,
+            | Self::Revoke { .. }
+            | Self::ReplaceSecrets => true,
             Self::Token { source, .. } | Self::Public { source, .. } => {
                 AuthSource::parse(&source.auth) == Some(AuthSource::Store)
             }
@@ -231,6 +241,10 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
             let file = settings.public_file(jwks_url.as_deref());
             crate::print(&file.map_err(with_causes)?);
         }
+        Command::ReplaceSecrets => {
+            replace_secrets(&*kv, namespace).await?;
+            audit::report_done(&*kv, "ctl-auth-replace-secrets", namespace, "").await;
+        }
         Command::Revoke { subject } if !subject.is_empty() => {
             revoke_subjects(&tokens, &subject).await?;
             for name in &subject {
@@ -296,8 +310,40 @@ async fn revoke_subjects(tokens: &ProgramTokens, subjects: &[String]) -> Result<
             count => format!("{count} listed"),
         };
         crate::print(&format!(
-            "{subject}: all tokens and sessions are revoked ({listed})"
+            "{subject}: all tokens and sessions are revoked ({listed}), except those of an issuer \
+             with `application: true`"
         ));
+    }
+    Ok(())
+}
+
+/// Leaves a missing secret missing, because its service creates it.
+async fn replace_secrets(kv: &dyn Kv, namespace: &str) -> Result<()> {
+    let mut replaced = 0;
+    for key in shared_secrets(namespace) {
+        let secret = format!("{:032x}", rand::random::<u128>());
+        let replace = TxnRequest {
+            compare: vec![request::absent(key.clone())],
+            success: Vec::new(),
+            failure: vec![request::put(key.clone(), secret).op()],
+        };
+        let response = kv.txn(replace).await;
+        if !response
+            .with_context(|| format!("cannot replace {key}"))?
+            .succeeded
+        {
+            crate::print(&format!("{key}: replaced"));
+            replaced += 1;
+        }
+    }
+
+    if replaced == 0 {
+        crate::print(&format!("the namespace {namespace} has no shared secret"));
+    } else {
+        crate::print(
+            "Catena's processes follow by themselves. If other programs send traces with the \
+             collector's key, give them the new one: `catena ctl trace key` prints it",
+        );
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! [`SharedKey`]: a secret that built-in services share through the store.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use catena_client::{
@@ -12,9 +12,16 @@ use catena_middleware::{Error, Result, reasons};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
+use tokio::time::{Instant, timeout};
 use tonic::{Request, metadata::MetadataMap};
 
 use crate::App;
+
+/// A secret that was replaced or deleted is still accepted for at most this long.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// If the store does not answer within this time, the last value still counts.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A random secret in the store, which authenticates calls that no user makes, such as those of
 /// `catena ctl`. Services cannot sign tokens.
@@ -26,6 +33,8 @@ pub struct SharedKey {
     owner: &'static str,
     /// The last value that was read.
     known: Arc<Mutex<Option<Bytes>>>,
+    /// When a check has last begun to read it again.
+    refreshed_at: Arc<Mutex<Instant>>,
 }
 
 impl SharedKey {
@@ -37,6 +46,7 @@ impl SharedKey {
             header,
             owner,
             known: Arc::default(),
+            refreshed_at: Arc::new(Mutex::new(Instant::now())),
         }
     }
 
@@ -78,6 +88,9 @@ impl SharedKey {
                 .is_some_and(|(key, given)| hash(&key).as_ref() == hash(given).as_ref())
         };
         Box::pin(async move {
+            if matches(self.known()) && self.begin_refresh() {
+                let _last_value_stays = timeout(REFRESH_TIMEOUT, self.read()).await;
+            }
             if matches(self.known()) || (given.is_some() && matches(self.read().await?)) {
                 return Ok(());
             }
@@ -85,6 +98,16 @@ impl SharedKey {
             let message = format!("the call needs the key of {owner} in the header {header}");
             Err(Error::of(&reasons::PERMISSION_DENIED).with_message(message))
         })
+    }
+
+    /// Whether the next refresh is due. Only one of several checks gets `true`.
+    fn begin_refresh(&self) -> bool {
+        let mut refreshed_at = self.refreshed_at.lock();
+        let is_due = refreshed_at.elapsed() >= REFRESH_INTERVAL;
+        if is_due {
+            *refreshed_at = Instant::now();
+        }
+        is_due
     }
 
     async fn read(&self) -> Result<Option<Bytes>> {
