@@ -119,7 +119,7 @@ impl Connection {
         Ok(store)
     }
 
-    fn open(&self) -> Result<(App, Remote)> {
+    pub(crate) fn open(&self) -> Result<(App, Remote)> {
         let store = self.store()?.connect()?;
         parse::namespace(self.namespace()).map_err(anyhow::Error::msg)?;
         let settings = Settings::new("catena").namespace(self.namespace());

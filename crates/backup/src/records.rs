@@ -60,6 +60,9 @@ pub(crate) struct Instance {
     pub(crate) databases: Vec<String>,
     /// The size of each backup that it has.
     pub(crate) files: BTreeMap<String, u64>,
+    /// The revision of the store in each of them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) revisions: BTreeMap<String, i64>,
     /// The last backup that it has found in the bucket.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) uploaded: String,

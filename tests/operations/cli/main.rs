@@ -23,6 +23,7 @@ mod local;
 mod local_settings;
 mod log_rotation;
 mod member;
+mod mistakes;
 mod open_ports;
 mod package;
 mod signals;

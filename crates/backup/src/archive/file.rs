@@ -85,6 +85,12 @@ pub(crate) async fn unpack(path: &Path, dir: Option<&Path>) -> Result<Manifest> 
     blocking(move || read_archive(file, dir.as_deref())).await
 }
 
+/// The revision of the store in a backup. Reads only the manifest.
+pub(crate) fn revision(path: &Path) -> Result<i64> {
+    let mut archive = tar::Archive::new(GzDecoder::new(File::open(path)?));
+    Ok(read_manifest(&mut archive.entries()?.raw(true))?.revision)
+}
+
 fn read_archive(file: File, dir: Option<&Path>) -> Result<Manifest> {
     let mut archive = tar::Archive::new(GzDecoder::new(file));
     // Without `raw`, an extended header of any size would be read into memory.

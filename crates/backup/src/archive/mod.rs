@@ -11,5 +11,5 @@ mod manifest;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use file::{check_contents, describe, pack, unpack};
+pub(crate) use file::{check_contents, describe, pack, revision, unpack};
 pub(crate) use manifest::{Entry, FORMAT, Manifest, STORE_FILE};

@@ -1,13 +1,24 @@
 //! The arguments of the command.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use anyhow::Result;
+use bytes::Bytes;
 use catena_app::module::Module;
 use catena_collector::alerts::time;
+use catena_member_cli::snapshot;
 use catena_terminal::print_to_stderr;
 
-use super::{document, keys};
+use super::{
+    document,
+    history::{Revisions, parse_revisions},
+    keys,
+    undo::undo,
+};
 use crate::{
     archive::STORE_FILE,
     command::{Connection, until_interrupted},
@@ -22,11 +33,20 @@ pub(super) const NOT_APPLIED: &str = "nothing was changed: to make these changes
 #[derive(clap::Args, Debug)]
 pub struct RecoverOptions {
     /// The backup: a file, bucket:NAME or bucket:latest
-    backup: PathBuf,
+    #[arg(required_unless_present = "undo")]
+    backup: Option<PathBuf>,
+
+    /// Undo these revisions from the store's own history, instead of reading a backup; such as 120,125-130
+    #[arg(long, value_name = "REVISIONS", value_delimiter = ',', value_parser = parse_revisions, conflicts_with_all = ["backup", "document", "show", "delete"])]
+    pub(super) undo: Vec<Revisions>,
+
+    /// With --undo, include the keys whose leases still exist, such as registrations
+    #[arg(long, conflicts_with = "backup")]
+    pub(super) leased: bool,
 
     /// The keys that begin with this text
-    #[arg(long, value_name = "TEXT", required_unless_present = "document", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    prefix: Option<String>,
+    #[arg(long, value_name = "TEXT", required_unless_present_any = ["document", "undo"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(super) prefix: Option<String>,
 
     /// One configuration document
     #[arg(long, value_name = "APP/NAME", conflicts_with_all = ["prefix", "delete"])]
@@ -51,13 +71,35 @@ pub struct RecoverOptions {
     pub(super) connection: Connection,
 }
 
-/// The arguments, and the unpacked backup.
+/// The arguments, and the state that they bring back.
 pub(super) struct Recovery<'a> {
     pub(super) options: &'a RecoverOptions,
-    pub(super) snapshot: PathBuf,
-    /// The backup, in words.
+    pub(super) earlier: Earlier,
+    /// That state, in words.
     pub(super) origin: String,
     pub(super) modules: &'a [&'static dyn Module],
+}
+
+/// Where the earlier values are.
+pub(super) enum Earlier {
+    /// In the snapshot of an unpacked backup.
+    Backup(PathBuf),
+    /// They were read from the history of the store.
+    History(BTreeMap<Bytes, Bytes>),
+}
+
+impl Recovery<'_> {
+    pub(super) fn is_from_backup(&self) -> bool {
+        matches!(self.earlier, Earlier::Backup(_))
+    }
+
+    pub(super) fn earlier_value(&self, key: &str) -> Result<Option<Bytes>> {
+        let key = key.as_bytes();
+        Ok(match &self.earlier {
+            Earlier::Backup(file) => snapshot::keys(file, key)?.get(key).map(|pair| pair.value()),
+            Earlier::History(values) => values.get(key).cloned(),
+        })
+    }
 }
 
 /// Shows, previews or makes the changes.
@@ -66,31 +108,40 @@ pub async fn recover(
     options: &RecoverOptions,
     modules: &[&'static dyn Module],
 ) -> Result<ExitCode> {
-    let work = work_folder(&std::env::temp_dir())?;
     until_interrupted(async {
-        let (manifest, _) = options
-            .source
-            .unpack(&options.backup, work.path(), modules)
-            .await?;
-
-        let snapshot = work.path().join(STORE_FILE);
-        let origin = format!("the backup of {}", time(manifest.created_ms));
-        print_to_stderr(format_args!("reading {origin}"));
-
-        let recovery = Recovery {
-            options,
-            snapshot,
-            origin,
-            modules,
-        };
-        if let Some(prefix) = &options.prefix {
-            keys::recover(&recovery, prefix).await?;
-        }
-        if let Some(given) = &options.document {
-            let name = document::parse_name(&recovery, given)?;
-            document::recover(&recovery, &name).await?;
+        match &options.backup {
+            Some(backup) => from_backup(backup, options, modules).await?,
+            None => undo(options, modules).await?,
         }
         Ok(ExitCode::SUCCESS)
     })
     .await
+}
+
+async fn from_backup(
+    backup: &Path,
+    options: &RecoverOptions,
+    modules: &[&'static dyn Module],
+) -> Result<()> {
+    let work = work_folder(&std::env::temp_dir())?;
+    let (manifest, _) = options.source.unpack(backup, work.path(), modules).await?;
+
+    let snapshot = work.path().join(STORE_FILE);
+    let origin = format!("the backup of {}", time(manifest.created_ms));
+    print_to_stderr(format_args!("reading {origin}"));
+
+    let recovery = Recovery {
+        options,
+        earlier: Earlier::Backup(snapshot.clone()),
+        origin,
+        modules,
+    };
+    if let Some(prefix) = &options.prefix {
+        keys::recover(&recovery, &snapshot, prefix).await?;
+    }
+    if let Some(given) = &options.document {
+        let name = document::parse_name(&recovery, given)?;
+        document::recover(&recovery, &name).await?;
+    }
+    Ok(())
 }

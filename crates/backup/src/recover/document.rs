@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use catena_app::module::{command_author, config_center, main_name};
 use catena_client::{Kv, request};
-use catena_member_cli::snapshot;
+use catena_key_roots::{Key, Kind};
 use catena_registry::config::{Change, DocumentName, ExpectedVersion, Meta};
 use catena_terminal::{print, print_content};
 use similar::TextDiff;
@@ -25,19 +25,27 @@ pub(super) fn parse_name(recovery: &Recovery<'_>, given: &str) -> Result<Documen
     )?)
 }
 
+/// The document that is stored at a key.
+pub(super) fn name_of(key: &[u8]) -> Option<DocumentName> {
+    let Key {
+        kind,
+        namespace,
+        name,
+    } = Key::of(key);
+    let (app, doc) = name.split_once('/').filter(|_| kind == Kind::Document)?;
+    DocumentName::new(namespace, app, doc).ok()
+}
+
 pub(super) async fn recover(recovery: &Recovery<'_>, name: &DocumentName) -> Result<()> {
     let Recovery {
         options,
-        snapshot,
         origin,
         modules,
+        ..
     } = recovery;
     let [content_key, meta_key] = name.keys();
 
-    let saved = |key: &str| {
-        let keys = snapshot::keys(snapshot, key.as_bytes())?;
-        anyhow::Ok(keys.get(key.as_bytes()).map(|pair| pair.value()))
-    };
+    let saved = |key: &str| recovery.earlier_value(key);
     let content =
         saved(&content_key)?.with_context(|| format!("the backup has no document {name}"))?;
     if options.show {

@@ -34,6 +34,7 @@ pub(super) async fn is_full(app: &App) -> bool {
 pub(super) async fn remember(app: &App, own: &Instance) -> Result<()> {
     let address = Instance {
         files: Default::default(),
+        revisions: Default::default(),
         ..own.clone()
     };
     let put = request::put(prefix(app) + &own.id(), encode(&address));

@@ -3,6 +3,7 @@
 //! A step can take minutes, and changes the files that the next one sees. So each step is decided
 //! just before it runs.
 
+use std::collections::BTreeMap;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -21,6 +22,7 @@ use super::{
     transfer::{self, CopyOutcome},
 };
 use crate::{
+    archive,
     archive::Manifest,
     bucket::Destination,
     databases::Databases,
@@ -214,11 +216,22 @@ impl Scheduler {
         }
     }
 
+    /// The revision of each backup of this instance. Only new files are read.
+    fn revisions(&self) -> BTreeMap<String, i64> {
+        let read = |name: &String| archive::revision(&self.saver.directory.path.join(name)).ok();
+        let revision = |name: &String| self.own.revisions.get(name).copied().or_else(|| read(name));
+        let names = self.own.files.keys();
+        names
+            .filter_map(|name| Some((name.clone(), revision(name)?)))
+            .collect()
+    }
+
     /// Updates the record of this instance, and writes it to the store if it has changed.
     async fn publish(&mut self, databases: &Databases, lease: i64) -> Result<()> {
         let is_here = |service: &&String| databases.find(service, &self.saver.configured).is_some();
         self.own.databases = databases.required.keys().filter(is_here).cloned().collect();
         self.own.files = self.saver.directory.list();
+        self.own.revisions = self.revisions();
         self.own.uploaded.clone_from(&self.uploads.uploaded);
 
         let published = self.published.as_ref();

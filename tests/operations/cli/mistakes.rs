@@ -1,0 +1,125 @@
+//! A person's mistakes, and the commands that repair them.
+
+use std::{fs, path::Path, process::Command};
+
+use framework::{free_port, http_request_with};
+
+use crate::{
+    RunningProgram, STEP_TIMEOUT, catena,
+    member::{Member, succeed},
+    output, stderr, wait_until,
+};
+
+/// A command of `catena` for the store of this member. Spaces separate its arguments.
+fn command(member: &Member, dir: &Path, line: &str) -> Command {
+    let endpoint = format!("http://127.0.0.1:{}", member.client_port);
+    let mut command = catena();
+    command.current_dir(dir).args(line.split(' '));
+    command.envs([
+        ("CATENA_ENDPOINTS", &endpoint),
+        ("ETCDCTL_ENDPOINTS", &endpoint),
+    ]);
+    command
+}
+
+/// The revision in a response of `etcdctl -w json`.
+fn revision(json: &str) -> i64 {
+    let response: serde_json::Value = serde_json::from_str(json).unwrap();
+    response["header"]["revision"].as_i64().unwrap()
+}
+
+/// Y7.
+#[test]
+fn deletion_of_all_keys_is_undone() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let _member = member.start(&[]);
+    let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
+    let value = |key: &str| run(&format!("etcdctl get {key} --print-value-only"));
+
+    for version in ["one", "two"] {
+        fs::write(dir.path().join("a.yaml"), format!("name: {version}")).unwrap();
+        run("ctl config put shop a.yaml a.yaml");
+    }
+    let granted = run("etcdctl lease grant 600");
+    let lease = granted.split(' ').nth(1).unwrap();
+    run(&format!("etcdctl put /shop/instance up --lease {lease}"));
+    run("etcdctl put /shop/price 10");
+    run("etcdctl put /shop/stock 5");
+    run("ctl auth revoke --subject ann");
+    let revocations = run("etcdctl get /auth/v1/default/revoked/ --prefix");
+    assert_ne!(revocations.trim(), "");
+
+    let mistake = revision(&run("etcdctl del / --prefix -w json"));
+    run("etcdctl put /shop/stock 4");
+    let undo = format!("backup recover --undo {mistake}");
+    assert!(run(&undo).contains("create  /shop/price"));
+    assert_eq!(value("/shop/price"), "");
+
+    run(&format!("{undo} --apply"));
+    assert_eq!(
+        ["/shop/price", "/shop/stock", "/shop/instance"].map(value),
+        ["10\n", "4\n", ""]
+    );
+    assert_eq!(
+        run("etcdctl get /auth/v1/default/revoked/ --prefix"),
+        revocations
+    );
+    assert_eq!(run("ctl config get shop a.yaml").trim(), "name: two");
+    assert_eq!(run("ctl config history shop a.yaml").lines().count(), 1 + 3);
+
+    run(&format!("{undo} --prefix /shop/ --leased --apply"));
+    assert!(run(&format!("etcdctl lease timetolive {lease} --keys")).contains("/shop/instance"));
+    assert!(run(&format!("{undo} --apply")).contains("there is nothing to change"));
+}
+
+#[test]
+fn backups_outlast_a_compaction_and_their_secret_can_be_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let _member = member.start(&[]);
+    let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
+    run("etcdctl put /shop/price 10");
+
+    let address = format!("127.0.0.1:{}", free_port());
+    let service =
+        format!("run backup --backup-listen {address} --backup-dir backups --backup-reserve 1MiB");
+    let _service = RunningProgram::start(&mut command(&member, dir.path(), &service));
+    wait_until("the first backup is saved", || {
+        dir.path().join("backups/latest.tar.gz").exists()
+    });
+
+    let mistake = revision(&run("etcdctl del /shop/ --prefix -w json"));
+    run(&format!("etcdctl compact {mistake}"));
+    wait_until("the refusal names the backup", || {
+        let undo = format!("backup recover --undo {mistake}");
+        let refusal = stderr(&output(&mut command(&member, dir.path(), &undo)));
+        assert!(refusal.contains("is compacted"), "{refusal}");
+        refusal.contains("backups/catena-")
+    });
+
+    run("backup first.tar.gz");
+    let secret = run("etcdctl get /backup/v1/default/key --print-value-only");
+    wait_for_download_status(&address, secret.trim(), 404);
+    run("ctl auth replace-secrets");
+    wait_for_download_status(&address, secret.trim(), 403);
+
+    let second = output(&mut command(&member, dir.path(), "backup second.tar.gz"));
+    assert!(
+        second.status.success() && !stderr(&second).contains("cannot"),
+        "{second:?}"
+    );
+}
+
+/// Asks for a file that does not exist, until the response has this status.
+#[tokio::main(flavor = "current_thread")]
+async fn wait_for_download_status(address: &str, secret: &str, status: u16) {
+    let headers = [("catena-backup-key", secret)];
+    let has_status = async || {
+        let response = http_request_with(address, "GET", "/v1/files/none/1", &headers, "").await;
+        response.ok().filter(|response| response.status == status)
+    };
+    framework::wait_until("the response has the status", STEP_TIMEOUT, has_status)
+        .await
+        .unwrap();
+}
