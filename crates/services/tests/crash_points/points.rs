@@ -309,7 +309,6 @@ async fn p13_before_the_release_is_sent(chain: &Chain) {
 
 /// Both commands are in one commit, so a crash alone cannot separate them. The queue loses the refund.
 async fn p14_after_the_release_before_the_refund(chain: &Chain) {
-    chain.set("order.step-timeout", "1s");
     chain.faults.set_trap(AfterReceive, SELL, 0);
     chain.faults.state().losing = Some(REFUND);
     chain.start().await;
@@ -341,7 +340,13 @@ async fn p14_after_the_release_before_the_refund(chain: &Chain) {
 
         let charge = format!("charges WHERE order_id = {id} AND state = {TAKEN}");
         assert_eq!(chain.count(Payment, &charge).await, 1);
+
+        // The open steps become overdue once. With a short timeout instead, a busy machine would repeat
+        // the steps of all orders faster than it handles them.
         chain.faults.state().losing = None;
+        let overdue = "UPDATE orders SET due_ms = 1 WHERE due_ms > 0";
+        chain.execute(Order, overdue).await;
+        chain.set("order.step-timeout", "30s");
         chain.revive(Order).await;
     };
     join!(chain.shop(), strike);
