@@ -101,15 +101,24 @@ fn variables_of_bitnami_work_or_stop_the_start() {
 #[test]
 fn own_start_script_sets_up_authentication() {
     let dir = tempfile::tempdir().unwrap();
-    let member = Member::new(dir.path(), "a");
-    let mut running = RunningProgram::start(member.command().envs([
-        ("IN_CATENA_IMAGE", "etcd"),
-        ("ALLOW_NONE_AUTHENTICATION", "no"),
-        ("ETCD_ROOT_PASSWORD", "one"),
-        ("CATENA_OWN_AUTH_SETUP", "yes"),
-    ]));
-    running.wait_for("ready to serve client requests");
-    succeed(&mut member.etcdctl(&["user", "add", "root:two"]));
+    let file = dir.path().join("password");
+    fs::write(&file, "one").unwrap();
+
+    for (name, variable) in [
+        ("a", ("ETCD_ROOT_PASSWORD", "one")),
+        ("b", ("ETCD_ROOT_PASSWORD_FILE", file.to_str().unwrap())),
+    ] {
+        let member = Member::new(dir.path(), name);
+        let mut running = RunningProgram::start(member.command().envs([
+            ("IN_CATENA_IMAGE", "etcd"),
+            ("ALLOW_NONE_AUTHENTICATION", "no"),
+            ("CATENA_OWN_AUTH_SETUP", "yes"),
+            ("ETCD_CFG_NAME", ""),
+            variable,
+        ]));
+        running.wait_for("ready to serve client requests");
+        succeed(&mut member.etcdctl(&["user", "add", "root:two"]));
+    }
 }
 
 /// Slow machines need such a timeout. The leader waits that long for the added member before it answers it.

@@ -31,10 +31,11 @@ pub(super) fn complete(values: &mut FlagValues) -> Result<()> {
             "{name} is not supported: remove it, and restore a snapshot with `etcdutl snapshot restore`"
         );
     }
-    for (name, _) in env::vars_os() {
+    // Compose makes a variable that is not set an empty one.
+    for (name, value) in env::vars_os() {
         let name = name.to_string_lossy();
         ensure!(
-            !name.starts_with("ETCD_CFG_"),
+            value.is_empty() || !name.starts_with("ETCD_CFG_"),
             "{name} is not supported: use etcd's own variable, without CFG_"
         );
     }

@@ -12,11 +12,14 @@ const BYTES_MAX: usize = 72;
 
 /// Unlike others, these variables also count beside a configuration file: ignoring them would leave the store open.
 pub(super) fn read(flag: Option<&Path>) -> Result<Option<String>> {
+    let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
+
+    // The variable for the file also sets the flag.
+    let flag = flag.filter(|path| variable(FILE_VARIABLE).as_deref() != Some(path.as_os_str()));
     if flag.is_none() && crate::container::has_own_auth_setup() {
         return Ok(None);
     }
 
-    let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
     let file = flag.map(Into::into).or_else(|| variable(FILE_VARIABLE));
 
     let (text, source) = match (file, variable(VARIABLE)) {
@@ -29,7 +32,9 @@ pub(super) fn read(flag: Option<&Path>) -> Result<Option<String>> {
             );
             return Ok(None);
         }
-        (Some(_), Some(_)) => bail!("set {VARIABLE} or --root-password-file, not both"),
+        (Some(_), Some(_)) => bail!(
+            "set {VARIABLE} or --root-password-file, not both; {FILE_VARIABLE} also sets that flag"
+        ),
         (Some(path), None) => {
             let text = catena_text::read_file(Path::new(&path));
             (
