@@ -39,8 +39,9 @@ pub fn warn_about_path(setting: &str, path: &Path, is_written: bool) {
     }
 
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let real = crate::container::real_path(path);
     if mounts.contains("/systemd-private-")
-        && (path.starts_with("/tmp") || path.starts_with("/var/tmp"))
+        && (real.starts_with("/tmp") || real.starts_with("/var/tmp"))
     {
         return warn!(
             setting,

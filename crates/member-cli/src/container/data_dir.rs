@@ -180,6 +180,7 @@ mod tests {
         let volumes = Volumes(vec![Volume {
             path,
             is_anonymous: false,
+            is_in_memory: false,
             purpose: Purpose::Unknown,
         }]);
         let member = Member {
@@ -204,6 +205,7 @@ mod tests {
         let volume = |name, is_anonymous| Volume {
             path: root.path().join(name),
             is_anonymous,
+            is_in_memory: false,
             purpose: Purpose::Data,
         };
         let volumes = Volumes(vec![volume("data", true), volume(mount, false)]);

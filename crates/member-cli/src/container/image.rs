@@ -1,11 +1,18 @@
 //! [`Image`]: which image this process runs in.
 
-use std::{env, path::absolute};
+use std::{
+    env,
+    path::{Path, absolute},
+};
 
 use anyhow::{Result, ensure};
 use tracing::warn;
 
-use super::{bitnami, data_dir, volumes::Volumes};
+use super::{
+    bitnami, data_dir,
+    real_path::real_path,
+    volumes::{Storage, Volumes},
+};
 use crate::{
     config::{FlagValues, Notice, ServerSettings, parse_initial_cluster},
     server::open_ports::is_reachable,
@@ -53,7 +60,7 @@ impl Image {
         let volumes = Volumes::read();
         let given = values.text("data-dir");
         if !given.is_empty() {
-            return data_dir::check(&absolute(given)?, &volumes);
+            return data_dir::check(&real_path(Path::new(given)), &volumes);
         }
 
         let name = values.text("name");
@@ -99,11 +106,12 @@ pub fn check_member_of_services(
             found.display()
         );
     }
-    data_dir::check(&member.default_dir, &volumes)
+    data_dir::check(&real_path(&member.default_dir), &volumes)
 }
 
 /// Warns if nobody outside the container can reach the member, or if its data ends with the container.
-pub fn warn_about_settings(ServerSettings { server, tls, .. }: &ServerSettings) {
+pub fn warn_about_settings(settings: &ServerSettings) {
+    let ServerSettings { server, tls, .. } = settings;
     let mut urls = server.listen_client.iter().chain(&tls.urls.listen_client);
     if is_inside() && !urls.any(is_reachable) {
         warn!(
@@ -112,14 +120,54 @@ pub fn warn_about_settings(ServerSettings { server, tls, .. }: &ServerSettings) 
         );
     }
 
-    if Image::current().is_some()
-        && let Ok(data_dir) = absolute(&server.data_dir)
-        && !Volumes::read().keeps(&data_dir)
-    {
+    if Image::current().is_some() {
+        warn_about_storage(settings);
+    }
+}
+
+fn warn_about_storage(settings: &ServerSettings) {
+    let has_config_file = settings
+        .notices
+        .iter()
+        .any(|notice| matches!(notice, Notice::ConfigFile { .. }));
+    let advice = |name: &str| {
+        let setting = if has_config_file {
+            format!("{name} in the configuration file")
+        } else {
+            format!("--{name}")
+        };
+        format!("mount a volume there, or set {setting} to a folder in your volume")
+    };
+
+    // The store is in `member`, which can be a link or a mount point itself.
+    let volumes = Volumes::read();
+    let data_dir = real_path(&settings.server.data_dir);
+    let data_problem = problem_of(volumes.storage_of(&data_dir.join("member")));
+    if let Some(problem) = data_problem {
         warn!(
             data_dir = %data_dir.display(),
-            next = "mount a volume there, or set --data-dir to a folder in your volume",
-            "the data directory is in no named volume or mounted folder, so a new container may start empty"
+            next = advice("data-dir").as_str(),
+            "the data directory is {problem}, so a new container may start empty"
         );
+    }
+
+    let default_wal_dir = data_dir.join("member/wal");
+    let wal_dir = settings.options.recovery.wal_dir.as_deref();
+    let wal_dir = real_path(wal_dir.unwrap_or(&default_wal_dir));
+    let is_reported = data_problem.is_some() && wal_dir.starts_with(&data_dir);
+    if !is_reported && let Some(problem) = problem_of(volumes.storage_of(&wal_dir)) {
+        warn!(
+            wal_dir = %wal_dir.display(),
+            next = advice("wal-dir").as_str(),
+            "the write-ahead log is {problem}, so a new container may lack it; a member does not start without its log"
+        );
+    }
+}
+
+fn problem_of(storage: Storage) -> Option<&'static str> {
+    match storage {
+        Storage::Volume => None,
+        Storage::Container => Some("in no named volume or mounted folder"),
+        Storage::Memory => Some("in memory (tmpfs)"),
     }
 }

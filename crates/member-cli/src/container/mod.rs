@@ -5,9 +5,12 @@
 mod bitnami;
 mod data_dir;
 mod image;
+mod real_path;
 mod volumes;
 
 pub use bitnami::authentication_variable;
 pub(crate) use bitnami::{check_may_be_open, has_own_auth_setup, is_allowed_to_be_open};
 pub(crate) use image::Image;
 pub use image::{check_member_of_services, is_inside, warn_about_settings};
+pub(crate) use real_path::real_path;
+pub(crate) use volumes::is_in_volume;

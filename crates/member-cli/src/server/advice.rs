@@ -22,7 +22,11 @@ use catena_store::{Member, backend::Engine};
 use catena_terminal::PROGRAM;
 use rustix::process::{getegid, geteuid};
 
-use crate::{config::TlsFlags, container, rebuild, version};
+use crate::{
+    config::TlsFlags,
+    container::{self, real_path},
+    rebuild, version,
+};
 
 /// Timeout for each of the other members to return the member list. It is short, because this
 /// member has already failed and its operator is waiting.
@@ -70,7 +74,9 @@ pub async fn advice_for(
             getegid().as_raw()
         ),
         Remedy::MakeWritable if container::is_inside() => {
-            format!("mount a writable volume at or above {dir}")
+            let mut dirs = vec![shell_quoted(real_path(&config.data_dir))];
+            dirs.extend(wal_dir.map(real_path).map(shell_quoted));
+            format!("mount a writable volume at or above {}", dirs.join(" and "))
         }
         Remedy::MakeWritable => format!(
             "this process may only read {dir}: if a systemd unit starts it, add the directory to \
@@ -204,6 +210,17 @@ fn restore(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
             format!("`mkdir {old}`, `find {dir} -maxdepth 1 -type f -exec mv -t {old} {{}} +`, ");
     }
 
+    // In a container, the data directory is often a mount point, which cannot be renamed.
+    let member = real_path(&config.data_dir).join("member");
+    let has_log_in_member = wal_dir.is_some_and(|dir| real_path(dir).starts_with(&member));
+    if container::is_inside() && member.exists() && !has_log_in_member {
+        return format!(
+            "in a shell of this image with the same volumes, run {aside}`{}`, where SNAPSHOT is \
+             the latest file that etcdctl snapshot save has written, then start this container again",
+            restore_in_place(config, "SNAPSHOT", wal_dir, "", &unused_path(&member))
+        );
+    }
+
     if config.data_dir.exists() {
         aside = format!("{aside}`{}`, ", rename_command(&config.data_dir));
     }
@@ -214,14 +231,8 @@ fn restore(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
     )
 }
 
-/// How to continue with the data of an etcd. Its directory stays as it is.
+/// How to continue with the data of an etcd. Its files are kept.
 fn import_from_etcd(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
-    let database = shell_quoted(config.data_dir.join(ETCD_DATABASE));
-    let data_dir = with_suffix(&config.data_dir, ".catena");
-    let wal_dir = wal_dir.map(|dir| new_wal_dir(&config.data_dir, dir, container::is_inside()));
-    let wal_flag = |dir| format!(" and `--wal-dir={}`", shell_quoted(dir));
-    let wal_flag = wal_dir.as_ref().map(wal_flag).unwrap_or_default();
-
     let same_file = match peers_of_others(config).is_empty() {
         true => "",
         false => ", with the same file on all members",
@@ -229,20 +240,14 @@ fn import_from_etcd(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
 
     // A folder beside the data directory can be outside the volume.
     if container::is_inside() {
-        let dir = shell_quoted(&config.data_dir);
-        let wal_flag = wal_flag.replacen(" and ", " with ", 1);
-        return format!(
-            "to import its data, stop that etcd, and run this in a shell of this image with the same \
-             volume{same_file}: `{} --skip-hash-check && cd {dir} && mv member member.etcd && \
-             mv import/member . && rm -r import`, then start this container again{wal_flag}",
-            restore_command(
-                config,
-                &database,
-                &config.data_dir.join("import"),
-                wal_dir.as_deref()
-            )
-        );
+        return import_in_container(config, wal_dir, same_file);
     }
+
+    let database = shell_quoted(config.data_dir.join(ETCD_DATABASE));
+    let data_dir = with_suffix(&config.data_dir, ".catena");
+    let wal_dir = wal_dir.map(|dir| with_suffix(dir, ".catena"));
+    let wal_flag = |dir| format!(" and `--wal-dir={}`", shell_quoted(dir));
+    let wal_flag = wal_dir.as_ref().map(wal_flag).unwrap_or_default();
     format!(
         "to import its data, stop that etcd with SIGTERM and run `{} \
          --skip-hash-check`{same_file}, then start this member with \
@@ -252,16 +257,58 @@ fn import_from_etcd(config: &ServerConfig, wal_dir: Option<&Path>) -> String {
     )
 }
 
-/// The directory for the log of an imported store. In a container, it must stay in the same volume.
-fn new_wal_dir(data_dir: &Path, wal_dir: &Path, is_in_container: bool) -> PathBuf {
-    if !is_in_container {
-        with_suffix(wal_dir, ".catena")
-    } else if wal_dir.starts_with(data_dir.join("member")) {
-        // The import moves `member` aside.
-        data_dir.join("wal.catena")
-    } else {
+/// The paths are absolute, because the shell may have another working directory.
+fn import_in_container(config: &ServerConfig, wal_dir: Option<&Path>, same_file: &str) -> String {
+    let data_dir = real_path(&config.data_dir);
+    let wal_dir =
+        wal_dir.map(|dir| new_wal_dir(&data_dir, &real_path(dir), container::is_in_volume(dir)));
+    let wal_setting = match &wal_dir {
+        Some(dir) => format!(
+            " with `--wal-dir={}`; if ETCD_WAL_DIR or a configuration file has the old path, \
+             change it there instead",
+            shell_quoted(dir)
+        ),
+        None => String::new(),
+    };
+
+    let command = restore_in_place(
+        config,
+        &shell_quoted(data_dir.join(ETCD_DATABASE)),
+        wal_dir.as_deref(),
+        " --skip-hash-check",
+        &data_dir.join("member.etcd"),
+    );
+    format!(
+        "to import its data, stop that etcd, and run this in a shell of this image with the same \
+         volumes{same_file}: `{command}`, then start this container again{wal_setting}"
+    )
+}
+
+/// The directory for the log of a store that is imported in a container. Both paths are real paths.
+fn new_wal_dir(data_dir: &Path, wal_dir: &Path, is_in_volume: bool) -> PathBuf {
+    // The import runs in another container, and moves `member` aside.
+    if is_in_volume && !wal_dir.starts_with(data_dir.join("member")) {
         wal_dir.join("catena")
+    } else {
+        data_dir.join("wal.catena")
     }
+}
+
+/// The command that replaces the folder `member` with a snapshot, and keeps the old folder as `aside`.
+fn restore_in_place(
+    config: &ServerConfig,
+    snapshot: &str,
+    wal_dir: Option<&Path>,
+    flags: &str,
+    aside: &Path,
+) -> String {
+    let data_dir = real_path(&config.data_dir);
+    format!(
+        "{}{flags} && cd {} && mv member {} && mv import/member . && rm -r import",
+        restore_command(config, snapshot, &data_dir.join("import"), wal_dir),
+        shell_quoted(&data_dir),
+        shell_quoted(aside.strip_prefix(&data_dir).unwrap_or(aside))
+    )
 }
 
 /// The command that creates `data_dir` from a snapshot.
@@ -316,6 +363,12 @@ fn unused_path(path: &Path) -> PathBuf {
 }
 
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    // `.` and `..` are not the names of their folders.
+    let path = match path.file_name() {
+        Some(_) => path.to_owned(),
+        None => real_path(path),
+    };
+
     // `components` drops a trailing slash.
     let mut text = path.components().as_path().as_os_str().to_owned();
     text.push(suffix);
@@ -430,14 +483,29 @@ mod tests {
     }
 
     #[test]
-    fn log_of_an_import_stays_in_its_volume() {
-        for (wal_dir, expected) in [
-            ("/wal", "/wal/catena"),
-            ("/data/member/wal", "/data/wal.catena"),
+    fn log_of_an_import_is_in_a_volume() {
+        for (wal_dir, is_in_volume, expected) in [
+            ("/wal", true, "/wal/catena"),
+            ("/wal", false, "/data/wal.catena"),
+            ("/data/member/wal", true, "/data/wal.catena"),
         ] {
-            let found = new_wal_dir(Path::new("/data"), Path::new(wal_dir), true);
+            let found = new_wal_dir(Path::new("/data"), Path::new(wal_dir), is_in_volume);
             assert_eq!(found, Path::new(expected));
         }
+    }
+
+    #[test]
+    fn import_in_a_container_names_the_real_data_directory() {
+        let mut config = config("a=http://a:1");
+        config.data_dir = "/no where/b/../a.etcd/".into();
+
+        let text = import_in_container(&config, None, "");
+        assert!(
+            text.contains("--data-dir '/no where/a.etcd/import' "),
+            "{text}"
+        );
+        let swap = " --skip-hash-check && cd '/no where/a.etcd' && mv member member.etcd && ";
+        assert!(text.contains(swap), "{text}");
     }
 
     #[tokio::test]
