@@ -36,6 +36,13 @@ backups:
   enabled: false
   schedule: "17 * * * *"
   keep: 168
+  # The service account of the backup jobs, for a bucket that is reached with a role instead of keys.
+  serviceAccount:
+    create: false
+    # With `create`, the default is NAME-backup. Without `create`, this names an existing account.
+    name: ""
+    # For the created account, such as eks.amazonaws.com/role-arn.
+    annotations: {}
 
 metrics:
   # Creates a PodMonitor for the Prometheus Operator. The pods always have the annotations prometheus.io/*.

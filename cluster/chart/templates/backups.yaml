@@ -1,4 +1,25 @@
 {{- if .Values.backups.enabled }}
+{{- /* An upgrade with --reuse-values lacks the values that the previous chart did not have. */}}
+{{- $account := .Values.backups.serviceAccount | default dict }}
+{{- $accountName := $account.name }}
+{{- if $account.create }}
+{{- $accountName = $accountName | default (print (include "catena.name" .) "-backup") }}
+{{- if eq $accountName (include "catena.name" .) }}
+{{- fail "backups.serviceAccount.name is the account of the members: choose another name, or turn off backups.serviceAccount.create" }}
+{{- end }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ toJson $accountName }}
+  namespace: '{{ .Release.Namespace }}'
+  {{- with $account.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+automountServiceAccountToken: false
+---
+{{- else if $account.annotations }}
+{{- fail "backups.serviceAccount.annotations needs backups.serviceAccount.create: the chart does not change an existing account" }}
+{{- end }}
 apiVersion: batch/v1
 kind: CronJob
 metadata: {name: '{{ include "catena.name" . }}-backup', namespace: '{{ .Release.Namespace }}'}
@@ -13,6 +34,10 @@ spec:
       template:
         spec:
           {{- include "catena.pod" . | nindent 10 }}
+          {{- with $accountName }}
+          serviceAccountName: {{ toJson . }}
+          {{- end }}
+          # The job does not call the API server. IRSA and EKS Pod Identity mount tokens of their own.
           automountServiceAccountToken: false
           restartPolicy: Never
           volumes:

@@ -115,6 +115,27 @@ def manifests_share_the_design_of_the_chart():
     wait_for_members("catena-store", 3)
 
 
+def backups_have_their_service_account():
+    template = f"helm template store {CHART} --set image=catena:1,backups.enabled=true"
+
+    def render(values):
+        shell(f"{template} --set-json 'backups.serviceAccount={json.dumps(values)}' >rendered.yaml")
+        items = json.loads(shell("kubectl apply --server-side --dry-run=server --validate=strict -f rendered.yaml -o json"))["items"]
+        job = next(item for item in items if item["kind"] == "CronJob")
+        pod = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+        assert pod["automountServiceAccountToken"] is False
+        accounts = {item["metadata"]["name"]: item["metadata"].get("annotations") for item in items if item["kind"] == "ServiceAccount"}
+        del accounts["store"]
+        return pod.get("serviceAccountName"), accounts
+
+    role = {"eks.amazonaws.com/role-arn": "arn:aws:iam::111122223333:role/backups"}
+    assert render(None) == (None, {})
+    assert render({"name": "existing"}) == ("existing", {})
+    assert render({"create": True, "name": "own"}) == ("own", {"own": None})
+    assert render({"create": True, "annotations": role}) == ("store-backup", {"store-backup": role})
+    assert "needs backups.serviceAccount.create" in shell(f"! {template} --set backups.serviceAccount.annotations.a=b 2>&1")
+
+
 def releases_keep_their_names_and_passwords():
     def password(name):
         return shell(f"kubectl get secret {name}-root -o jsonpath='{{.data.password}}' | base64 -d")

@@ -12,6 +12,7 @@ use framework::{
 pub(crate) fn add(suite: &mut Suite) {
     for case in [
         "chart_heals_scales_and_restores",
+        "backups_have_their_service_account",
         "releases_keep_their_names_and_passwords",
         "manifests_share_the_design_of_the_chart",
     ] {
