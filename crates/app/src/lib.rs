@@ -1,6 +1,8 @@
 //! The framework for services: settings, registration, readiness, logs, metrics, shutdown, and
 //! clients of other services.
 //!
+//! The [`guide`] has examples of the usual tasks of a service.
+//!
 //! A service that registers itself and calls another one:
 //!
 //! ```no_run
@@ -79,6 +81,10 @@ mod service;
 mod settings;
 mod tls;
 mod traces;
+
+#[cfg(all(doc, not(doctest)))]
+#[doc = include_str!("guide.md")]
+pub mod guide {}
 
 pub use address::{default_route_address, instance_id};
 pub use app::{App, listen_remedy};

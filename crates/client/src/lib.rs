@@ -1,5 +1,7 @@
 //! Client for the store.
 //!
+//! The [`guide`] has examples of reads, transactions, watches, locks and elections.
+//!
 //! - [`Kv`] is the interface of the store: range, put, delete, txn, compaction, leases and watches.
 //!   A service that uses `Arc<dyn Kv>` works with a store in its own process as well as with a
 //!   remote one.
@@ -40,6 +42,10 @@ mod session;
 #[doc(hidden)]
 pub mod slow_store;
 pub mod watch;
+
+#[cfg(all(doc, not(doctest)))]
+#[doc = include_str!("guide.md")]
+pub mod guide {}
 
 pub use backoff::Backoff;
 pub use election::{Election, Leadership, Observer};

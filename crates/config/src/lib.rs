@@ -1,6 +1,8 @@
 //! Configuration: typed, merged from layers, changed without a restart, and published to all
 //! instances or to some.
 //!
+//! The [`guide`] has examples of reading, watching and publishing configuration.
+//!
 //! | start here | for |
 //! |---|---|
 //! | [`Config`] | the configuration of a process, merged from files, the store, the environment and flags |
@@ -48,6 +50,10 @@ mod seal;
 mod sources;
 mod status;
 mod tree;
+
+#[cfg(all(doc, not(doctest)))]
+#[doc = include_str!("guide.md")]
+pub mod guide {}
 
 pub use apply::{
     DocumentState, InvalidValue, Outcome, Parser, Reader, Report, Subscription, WatchedValue,

@@ -1,5 +1,7 @@
 //! Databases of services: SQLite, MySQL, MariaDB or PostgreSQL, by the scheme of the URL.
 //!
+//! The [`guide`] has examples of migrations, queries, transactions and shards.
+//!
 //! | you want to | look at |
 //! |---|---|
 //! | open a database and migrate it | [`Database::connect`], [`Tables`] |
@@ -82,6 +84,10 @@ mod signal;
 mod sql;
 mod sqlite;
 mod store;
+
+#[cfg(all(doc, not(doctest)))]
+#[doc = include_str!("guide.md")]
+pub mod guide {}
 
 pub use cache::{Cache, Cached};
 pub use catena_redis::{Redis, RedisUrl};

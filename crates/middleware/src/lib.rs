@@ -1,5 +1,7 @@
 //! The middleware of all HTTP and gRPC requests, and the types of responses and errors.
 //!
+//! The [`guide`] has examples of responses, errors, validation and deadlines.
+//!
 //! | you want to know | look at |
 //! |---|---|
 //! | **the HTTP status, reason and text of an error** | [`error::table`] |
@@ -60,6 +62,10 @@ pub mod web_client;
 pub mod webhook;
 #[doc(hidden)]
 pub mod websocket;
+
+#[cfg(all(doc, not(doctest)))]
+#[doc = include_str!("guide.md")]
+pub mod guide {}
 
 pub use calls::{
     local::{self, LocalCalls},

@@ -1,5 +1,7 @@
 //! Service registration and discovery, and clients that call the discovered instances.
 //!
+//! The [`guide`] has examples of registering, finding and calling services.
+//!
 //! Everything is written against the store's interface [`Kv`](catena_client::Kv), so the store may
 //! be a member in this process, a remote Catena cluster or a real etcd.
 //!
@@ -31,6 +33,10 @@ pub mod register;
 mod registry;
 mod status;
 mod store;
+
+#[cfg(all(doc, not(doctest)))]
+#[doc = include_str!("guide.md")]
+pub mod guide {}
 
 pub use catena_config as config;
 #[doc(hidden)]
