@@ -59,14 +59,14 @@ pub(super) async fn follow(site: &Site) -> Result<()> {
             .replace("\"letsencrypt\"", &authority)
     };
 
-    let [init, settings, rules, start] = blocks("1.")?;
+    // The site on three machines has the access rules and the routes of the site on one.
+    let [single, keys, rules, _processes, routes, commands] = blocks("On one machine")?;
+    let [init, settings, start, programs] = blocks("On three machines")?;
     site.run_block(init).await?;
     append("catena-cluster/cluster.toml", &local(settings))?;
     append("catena-cluster/admin/auth.yaml", rules)?;
     site.run_block(start).await?;
-    let [programs] = blocks("2.")?;
     site.run_block(programs).await?;
-    let [routes, commands] = blocks("3.")?;
     append("routes.yaml", &local(routes))?;
     site.run_block(&commands.replace("curl ", &format!("{AS_VISITOR} curl ")))
         .await?;
@@ -93,11 +93,9 @@ pub(super) async fn follow(site: &Site) -> Result<()> {
     site.wait_for_text("cat */var/lib/catena-member/access.log", logged)
         .await?;
 
-    let [single, commands] = blocks("On one machine")?;
     append("catena.toml", &local(single))?;
-    let commands = Vec::from_iter(commands.lines().filter(|line| !line.ends_with('&'))).join("\n");
     site.run(&format!(
-        "env -i PATH=\"$PATH\" sh -ec '{commands}\ncatena config explain catena.toml'"
+        "env -i PATH=\"$PATH\" sh -ec '{keys}catena config explain catena.toml'"
     ))?
     .ok()
     .map(drop)
