@@ -84,6 +84,30 @@ async fn a_route_trusts_only_its_own_certificates() {
     assert!(error.unwrap_err().to_string().contains("https://"));
 }
 
+/// The test's address is on this machine, so it counts as a trusted proxy.
+#[tokio::test]
+async fn only_a_route_can_name_another_path_in_a_header() {
+    let gateway = TestGateway::start().await;
+    let service = EchoService::start().await;
+    let own_header = json!({"set": {"x-original-url": "{path}"}});
+    gateway.set_routes(json!([
+        {"path": "/open", "url": service.url()},
+        {"path": "/own", "url": service.url(), "request-headers": own_header},
+    ]));
+
+    for name in ["x-original-url", "x_original_url", "x-rewrite-url"] {
+        let headers = [(name, "/admin"), ("x-real-ip", "192.0.2.1")];
+        get(&gateway, "/open", &headers).await;
+        let request = service.take_requests().remove(0);
+        assert!(!request.headers.contains_key(name), "{name}");
+        assert_eq!(request.headers["x-real-ip"], "192.0.2.1");
+    }
+
+    get(&gateway, "/own", &[("x-original-url", "/admin")]).await;
+    let request = service.take_requests().remove(0);
+    assert_eq!(request.headers["x-original-url"], "/own");
+}
+
 #[tokio::test]
 async fn redirects_stay_below_the_path_of_the_route() {
     let gateway = TestGateway::start().await;

@@ -15,8 +15,9 @@
 //! | `accept-language` | unchanged; if the client sends none, the language of the gateway's errors |
 //! | all others | unchanged |
 //!
-//! A proxy in front of the gateway, such as nginx, also sends `x-forwarded-…`, `forwarded`,
-//! `x-real-ip` or `x-original-url`. They are kept if the proxy is trusted.
+//! A proxy in front of the gateway, such as nginx, also sends `x-forwarded-…`, `forwarded` or
+//! `x-real-ip`. They are kept if the proxy is trusted. `x-original-url` is removed even then, because
+//! most proxies pass on the client's value.
 //!
 //! This code runs for every request. So one pass over the headers notes which ones are present, and
 //! only these are looked up again.
@@ -108,7 +109,7 @@ pub(super) fn request_websocket(headers: &mut HeaderMap) {
 /// trailers to the headers.
 pub(super) fn filter_trailers(trailers: &mut HeaderMap) {
     remove_named(trailers, |name| {
-        is_user_header(name) || is_proxy_header(name)
+        is_user_header(name) || is_path_override(name) || is_proxy_header(name)
     });
 }
 
@@ -159,7 +160,7 @@ impl Found {
                     found.accepts_trailers |= tokens(value).any(is_trailers);
                     found.removed.add_if_hop_by_hop(name, value);
                 }
-                text if text == "expect" || is_user_header(text) => {
+                text if text == "expect" || is_user_header(text) || is_path_override(text) => {
                     found.removed.others.push(name.clone());
                 }
                 text if is_proxy_header(text) => found.has_proxy_headers = true,
@@ -231,12 +232,16 @@ fn is_user_header(name: &str) -> bool {
     strip_prefix(name, "x-user-").is_some()
 }
 
-/// Whether proxies send the client's address, scheme, host or path in a header of this name.
+/// Whether some frameworks serve the path in a header of this name.
+fn is_path_override(name: &str) -> bool {
+    strip_prefix(name, "x-original-url") == Some("")
+        || strip_prefix(name, "x-rewrite-url") == Some("")
+}
+
+/// Whether proxies send the client's address, scheme or host in a header of this name.
 fn is_proxy_header(name: &str) -> bool {
     strip_prefix(name, "x-forwarded-").is_some()
         || strip_prefix(name, "x-real-ip") == Some("")
-        || strip_prefix(name, "x-original-url") == Some("")
-        || strip_prefix(name, "x-rewrite-url") == Some("")
         || name == "forwarded"
 }
 
