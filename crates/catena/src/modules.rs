@@ -74,3 +74,16 @@ pub(crate) fn local() -> &'static [&'static dyn Module] {
 pub(crate) fn declared_checks(app: &App) -> DeclaredChecks {
     DeclaredChecks(vec![Arc::new(catena_backup::Records::new(app))])
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn writers_of_keys_are_built_in_services() {
+        for root in &catena_key_roots::ROOTS {
+            for writer in root.writers {
+                let is_known = super::MODULES.iter().any(|module| module.name() == *writer);
+                assert!(is_known, "{}: {writer}", root.prefix);
+            }
+        }
+    }
+}

@@ -9,8 +9,8 @@ use std::{
 use catena_app::{
     App, RunningService, Service, StartError,
     module::{
-        Context, DatabaseFile, DocumentResult, Examples, Key, KeyPrefix, KnownNames, Lookup,
-        Module, ModuleSettings, Names, Placement, PortFlag, Reader, TypedKey, clap, parse,
+        Context, DatabaseFile, DocumentResult, Examples, Key, KnownNames, Lookup, Module,
+        ModuleSettings, Names, Placement, PortFlag, Reader, TypedKey, clap, parse,
     },
 };
 use catena_data::{Database, Tables, sqlite_file};
@@ -247,10 +247,6 @@ impl Module for CollectorModule {
         let address = &examples.address;
         let line = format!("Spans of other programs (OTLP over gRPC or HTTP): http://{address}");
         examples.pages.push(line);
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        const { &[KeyPrefix::secret(crate::KEY_ROOT)] }
     }
 
     fn database(&self) -> Option<DatabaseFile> {

@@ -2,7 +2,7 @@
 
 use catena_app::{
     Access, RunningService, Service, StartError,
-    module::{Context, Examples, Key, KeyPrefix, Module, ModuleSettings, PortFlag},
+    module::{Context, Examples, Key, Module, ModuleSettings, PortFlag},
 };
 
 use crate::{
@@ -72,15 +72,6 @@ impl Module for ConsoleModule {
             .without_mesh()
             .without_traces();
         context.serve(service).await
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        const { &[KeyPrefix::visible(crate::KEY_ROOT)] }
-    }
-
-    fn foreign_key_roots(&self) -> Vec<&'static str> {
-        // The first caller of the order service creates the shared key.
-        vec![self.orders.key_root]
     }
 
     fn port_flag(&self) -> Option<PortFlag> {

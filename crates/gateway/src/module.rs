@@ -9,8 +9,8 @@ use catena_app::{
     auth::AuthSettings,
     balanced_transport,
     module::{
-        Context, DocumentResult, Examples, Key, KeyPrefix, KnownNames, Lookup, Module,
-        ModuleSettings, Names, Offer, PortFlag, Reader, Values,
+        Context, DocumentResult, Examples, Key, KnownNames, Lookup, Module, ModuleSettings, Names,
+        Offer, PortFlag, Reader, Values,
     },
 };
 use catena_config::ConfigCenter;
@@ -41,15 +41,6 @@ use crate::{
 };
 
 pub(crate) const NAME: &str = "gateway";
-
-const KEY_PREFIXES: [KeyPrefix; 6] = [
-    KeyPrefix::secret(catena_acme::KEY_ROOT),
-    KeyPrefix::visible(Offer::KEY_ROOT),
-    KeyPrefix::secret("auth"),
-    KeyPrefix::secret("idempotency"),
-    KeyPrefix::secret("jobs"),
-    KeyPrefix::visible("limits"),
-];
 
 const OPEN_CONFIGURATION: &str = "the clients that this route refuses can still replace it, through \
     /v1/config: start the gateways with --auth, or add routes with `status: 403` for \
@@ -278,10 +269,6 @@ impl Module for GatewayModule {
             ports.serve_above(running.address()).await;
         }
         Ok(running)
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        &KEY_PREFIXES
     }
 
     fn port_flag(&self) -> Option<PortFlag> {

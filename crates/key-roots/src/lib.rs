@@ -1,7 +1,8 @@
 //! Internal: the table of the keys that Catena itself keeps in the store.
 //!
-//! A recovery, a restore, the console and the audit log look a key up here, and keep no lists of their own.
-//! A key outside the table belongs to an application. The console writes no key of the table.
+//! A recovery, a restore, the console, the audit log, discovery and the rights of services look a key up
+//! here, and keep no lists of their own. A key outside the table belongs to an application.
+//! The console's editor writes no key of the table.
 //!
 //! Most keys have the form `/ROOT/v1/NAMESPACE/NAME`.
 
@@ -47,7 +48,11 @@ pub struct Root {
     pub is_routine: bool,
     /// Whether its leases belong to processes, so that a restore deletes their keys.
     pub is_of_processes: bool,
+    /// The built-in services whose role may write all of its keys in their namespace.
+    pub writers: &'static [&'static str],
 }
+
+const DOCUMENT_WRITERS: &[&str] = &["gateway", "console", "region"];
 
 /// All roots.
 pub const ROOTS: [Root; 31] = [
@@ -56,7 +61,7 @@ pub const ROOTS: [Root; 31] = [
     root("/registry-client/v1/", Kind::Data)
         .routine()
         .of_processes(),
-    root("/registry-override/v1/", Kind::Data),
+    root("/registry-override/v1/", Kind::Data).written_by(&["console"]),
     root("/registry-service/v1/", Kind::Data),
     root("/microservices/", Kind::Data)
         .global()
@@ -69,36 +74,57 @@ pub const ROOTS: [Root; 31] = [
     root("/nacos/v1/", Kind::Data).global(),
     root("/nacos-service/v1/", Kind::Data),
     // Configuration documents. A gray rule contains an escaped document, in which no secret can be found.
-    root("/config/v1/", Kind::Document),
-    root("/config-meta/v1/", Kind::OfDocument),
-    root("/config-history/v1/", Kind::History),
-    root("/config-gray/v1/", Kind::OfDocument).secret(),
-    root("/config-schema/v1/", Kind::Data),
+    root("/config/v1/", Kind::Document).written_by(DOCUMENT_WRITERS),
+    root("/config-meta/v1/", Kind::OfDocument).written_by(DOCUMENT_WRITERS),
+    root("/config-history/v1/", Kind::History).written_by(DOCUMENT_WRITERS),
+    root("/config-gray/v1/", Kind::OfDocument)
+        .written_by(DOCUMENT_WRITERS)
+        .secret(),
+    root("/config-schema/v1/", Kind::Data).written_by(&["gateway", "region"]),
     root("/config-listener/v1/", Kind::State)
+        .written_by(&["gateway"])
         .routine()
         .of_processes(),
     // Access.
-    root("/auth/v1/", Kind::Grant).secret().with(&[
-        ("accounts/", Kind::Account),
-        ("revoked/", Kind::Revocation),
-        ("visitor-key", Kind::SharedSecret),
-    ]),
+    root("/auth/v1/", Kind::Grant)
+        .written_by(&["gateway", "console"])
+        .secret()
+        .with(&[
+            ("accounts/", Kind::Account),
+            ("revoked/", Kind::Revocation),
+            ("visitor-key", Kind::SharedSecret),
+        ]),
     root("/certificates/v1/", Kind::State)
         .global()
         .with(&[("locked-out/", Kind::Revocation)]),
     root("/mesh/v1/", Kind::Data)
+        .written_by(&["mesh"])
         .secret()
         .with(&[("tokens/", Kind::Grant), ("query-key", Kind::SharedSecret)]),
     // The gateway.
-    root("/acme/v1/", Kind::Data).secret(),
-    root("/gateway/v1/", Kind::Data),
-    root("/idempotency/v1/", Kind::Data).secret().routine(),
-    root("/jobs/v1/", Kind::Data).secret().routine(),
-    root("/limits/v1/", Kind::Data).routine(),
+    root("/acme/v1/", Kind::Data)
+        .written_by(&["gateway"])
+        .secret(),
+    root("/gateway/v1/", Kind::Data).written_by(&["gateway"]),
+    root("/idempotency/v1/", Kind::Data)
+        .written_by(&["gateway"])
+        .secret()
+        .routine(),
+    root("/jobs/v1/", Kind::Data)
+        .written_by(&["gateway"])
+        .secret()
+        .routine(),
+    root("/limits/v1/", Kind::Data)
+        .written_by(&["gateway"])
+        .routine(),
     // Services and their databases.
-    root("/chat/v1/", Kind::Data).routine(),
-    root("/users/v1/", Kind::Data),
+    root("/chat/v1/", Kind::Data)
+        .written_by(&["chat"])
+        .routine(),
+    root("/users/v1/", Kind::Data).written_by(&["user"]),
+    // The first caller of the order service creates the secret, and that can be the console.
     root("/order-chain/v1/", Kind::Data)
+        .written_by(&["order", "inventory", "payment", "notification", "console"])
         .secret()
         .with(&[("key", Kind::SharedSecret)]),
     root("/databases/v1/", Kind::DatabaseIdentity)
@@ -106,9 +132,11 @@ pub const ROOTS: [Root; 31] = [
         .of_processes(),
     // Operations.
     root("/backup/v1/", Kind::State)
+        .written_by(&["backup"])
         .secret()
         .with(&[("key", Kind::SharedSecret)]),
     root("/observe/v1/", Kind::State)
+        .written_by(&["collector"])
         .secret()
         .routine()
         .of_processes()
@@ -116,9 +144,16 @@ pub const ROOTS: [Root; 31] = [
             ("ingest-key", Kind::SharedSecret),
             ("query-key", Kind::SharedSecret),
         ]),
-    root("/console/v1/", Kind::Data).routine(),
-    root("/regions/v1/", Kind::State).secret().routine(),
-    root("/scaling/v1/", Kind::Data).routine(),
+    root("/console/v1/", Kind::Data)
+        .written_by(&["console"])
+        .routine(),
+    root("/regions/v1/", Kind::State)
+        .written_by(&["region"])
+        .secret()
+        .routine(),
+    root("/scaling/v1/", Kind::Data)
+        .written_by(&["scaler"])
+        .routine(),
 ];
 
 const fn root(prefix: &'static str, kind: Kind) -> Root {
@@ -130,6 +165,7 @@ const fn root(prefix: &'static str, kind: Kind) -> Root {
         is_secret: false,
         is_routine: false,
         is_of_processes: false,
+        writers: &[],
     }
 }
 
@@ -141,8 +177,22 @@ impl Root {
             .find(|root| key.starts_with(root.prefix.as_bytes()))
     }
 
+    /// The start of the keys that the processes of a namespace use.
+    pub fn prefix_in(&self, namespace: &str) -> String {
+        if self.has_namespaces {
+            format!("{}{namespace}/", self.prefix)
+        } else {
+            self.prefix.to_owned()
+        }
+    }
+
     const fn with(mut self, parts: &'static [(&'static str, Kind)]) -> Self {
         self.parts = parts;
+        self
+    }
+
+    const fn written_by(mut self, writers: &'static [&'static str]) -> Self {
+        self.writers = writers;
         self
     }
 
@@ -218,7 +268,7 @@ pub fn shared_secrets(namespace: &str) -> Vec<String> {
             .parts
             .iter()
             .filter(|(_, kind)| *kind == Kind::SharedSecret);
-        keys.extend(parts.map(|(name, _)| format!("{}{namespace}/{name}", root.prefix)));
+        keys.extend(parts.map(|(name, _)| root.prefix_in(namespace) + name));
     }
     keys
 }

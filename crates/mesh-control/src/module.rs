@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use catena_app::{
     Access, App, ConnectionLimits, RunningService, Service, StartError,
     module::{
-        Context, DocumentResult, Key, KeyPrefix, KnownNames, Lookup, Module, Names, Reader,
-        TypedKey, clap, parse, report_certificate,
+        Context, DocumentResult, Key, KnownNames, Lookup, Module, Names, Reader, TypedKey, clap,
+        parse, report_certificate,
     },
 };
 use catena_mesh::{APPLICATION, CONTROL_PLANE, Credentials, Keys, Rules};
@@ -148,10 +148,6 @@ impl Module for MeshModule {
         // This reports to `catena ctl config` whether a document is accepted.
         let served = context.serve_with_documents(service, Rules::read, |_, _| {});
         served.await
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        const { &[KeyPrefix::secret(catena_mesh::KEY_ROOT)] }
     }
 
     fn commands(&self) -> Vec<clap::Command> {

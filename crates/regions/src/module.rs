@@ -6,7 +6,7 @@ use axum::{Json, Router, routing::get};
 use catena_app::{
     App, RunningService, Service, StartError,
     module::{
-        Context, DocumentResult, Key, KeyPrefix, Module, ModuleSettings, Reader, TypedKey, clap,
+        Context, DocumentResult, Key, Module, ModuleSettings, Reader, TypedKey, clap,
         election::Candidate, global_store,
     },
 };
@@ -136,10 +136,6 @@ impl Module for RegionModule {
         let task = spawn(controller.run(running.id().to_owned(), mirror, logins));
         context.after_shutdown(async { drop(task.await) });
         Ok(running)
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        const { &[KeyPrefix::secret(crate::KEY_ROOT)] }
     }
 
     fn commands(&self) -> Vec<clap::Command> {

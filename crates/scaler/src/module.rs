@@ -5,8 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use catena_app::{
     Access, App, Registry, RunningService, Service, StartError,
     module::{
-        Context, DocumentResult, Key, KeyPrefix, Module, ModuleSettings, Names, Reader, TypedKey,
-        clap, parse,
+        Context, DocumentResult, Key, Module, ModuleSettings, Names, Reader, TypedKey, clap, parse,
     },
 };
 use catena_collector::Client;
@@ -192,10 +191,6 @@ impl Module for ScalerModule {
             context.after_shutdown(async { drop(task.await) });
         }
         Ok(running)
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        const { &[KeyPrefix::visible(crate::KEY_ROOT)] }
     }
 
     fn commands(&self) -> Vec<clap::Command> {

@@ -11,10 +11,11 @@
 //! | settings that are [`live`](Key::live), [`tables`](Module::tables) | the service while it runs; `ctl config put`, which refuses what the service would reject |
 //! | [`names`](Module::names), [`known_names`](Module::known_names) | each publication of a document, to find typos |
 //! | [`check`](Module::check), [`examine`](Module::examine) | `doctor` |
-//! | [`key_prefixes`](Module::key_prefixes), [`queue`](Module::queue) | `ctl grant`; the console, which hides secret keys |
+//! | [`queue`](Module::queue) | `ctl grant`, and backups |
 //! | [`database`](Module::database), [`port_flag`](Module::port_flag) | `up`, `dev`; the manifests for Kubernetes |
 //! | [`commands`](Module::commands) | `ctl` |
 //!
+//! A service that keeps keys in the store also needs a line in the table of `catena-key-roots`.
 //! `tests/services/module/notes` is a small example.
 
 mod author;
@@ -41,7 +42,7 @@ pub use clap;
 pub use documents::{Documents, config_center, verified_author};
 pub use finding::{Finding, Severity};
 pub use host::{Context, Host, Local};
-pub use module::{DatabaseFile, Examples, KeyPrefix, Module, Placement, PortFlag};
+pub use module::{DatabaseFile, Examples, Module, Placement, PortFlag};
 pub use offer::Offer;
 pub use review::{KnownNames, Lookup, Names, main_name};
 pub use settings::{ModuleSettings, check, declare};

@@ -108,16 +108,6 @@ pub trait Module: Sync {
     /// Starts the service with [`Context::serve`]. Must not wait for the store or other services.
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError>;
 
-    /// The keys in the store that hold its data. Its role may write them.
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        &[]
-    }
-
-    /// The first parts of the keys of other built-in services that its role may write too.
-    fn foreign_key_roots(&self) -> Vec<&'static str> {
-        Vec::new()
-    }
-
     /// Its database, if it has the setting `database`.
     fn database(&self) -> Option<DatabaseFile> {
         None
@@ -175,33 +165,6 @@ pub trait Module: Sync {
         _flags: &clap::ArgMatches,
     ) -> Result<String, StartError> {
         Ok(String::new())
-    }
-}
-
-/// The keys below `/{root}/v1/{namespace}/`.
-#[derive(Clone, Copy, Debug)]
-pub struct KeyPrefix {
-    /// The first part of the keys, such as `users`.
-    pub root: &'static str,
-    /// Whether the console hides the keys and their values.
-    pub is_secret: bool,
-}
-
-impl KeyPrefix {
-    /// Keys that the console shows.
-    pub const fn visible(root: &'static str) -> Self {
-        Self {
-            root,
-            is_secret: false,
-        }
-    }
-
-    /// Keys that the console hides.
-    pub const fn secret(root: &'static str) -> Self {
-        Self {
-            root,
-            is_secret: true,
-        }
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 
 use catena_app::{
     Access, App, RunningService, Service, StartError,
-    module::{Context, Key, KeyPrefix, Module, ModuleSettings, SharedKey, TypedKey, parse},
+    module::{Context, Key, Module, ModuleSettings, SharedKey, TypedKey, parse},
 };
 use tempfile::TempDir;
 
@@ -298,10 +298,6 @@ impl Module for BackupModule {
         let scheduler = Scheduler::new(saver, policy, destination);
         context.spawn(scheduler.run(running.id().to_owned()));
         Ok(running)
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        const { &[KeyPrefix::secret(KEY_ROOT)] }
     }
 
     fn data_directory(&self, settings: &ModuleSettings) -> Option<PathBuf> {

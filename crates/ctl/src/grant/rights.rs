@@ -9,6 +9,7 @@ use catena_app::module::{
     global_store::{Writer, problems_prefix},
 };
 use catena_client::request::prefix_end;
+use catena_key_roots::ROOTS;
 use catena_regions::REGION;
 use catena_registry::{Layout, ServiceName, config::SHARED};
 use catena_scaler::SCALER;
@@ -24,12 +25,6 @@ const PROGRAM_APPLICATION: &str = "catena";
 
 /// The first part of the keys that an instance reads to follow its documents.
 const DOCUMENT_ROOTS: [&str; 4] = ["config", "config-meta", "config-history", "config-gray"];
-
-/// The first part of the other keys of the configuration centre that gateways write.
-const GATEWAY_ROOTS: [&str; 2] = ["config-listener", "config-schema"];
-
-/// The first part of the other keys that the console writes. Signing in creates a session.
-const CONSOLE_ROOTS: [&str; 2] = ["auth", "registry-override"];
 
 /// The permissions of a role.
 pub(super) type Rights = BTreeMap<KeyRange, Access>;
@@ -174,28 +169,20 @@ impl Service {
             .into_iter()
             .chain(self.is_gateway.then_some(GATEWAY));
         for module in owners.filter_map(|name| self.built_in(name)) {
-            let own = module.key_prefixes().iter().map(|prefix| prefix.root);
-            let roots = own.chain(module.foreign_key_roots());
-            prefixes.extend(roots.map(|root| self.key(root, "")));
+            let roots = ROOTS.iter();
+            let own = roots.filter(|root| root.writers.contains(&module.name()));
+            prefixes.extend(own.map(|root| root.prefix_in(&self.namespace)));
         }
 
         if self.is_gateway {
             prefixes.push(problems_prefix(&self.namespace));
-            let roots = DOCUMENT_ROOTS.iter().chain(&GATEWAY_ROOTS);
-            prefixes.extend(roots.map(|root| self.key(root, "")));
         } else {
             let listeners = |name| self.key("config-listener", &format!("{name}/"));
             prefixes.extend(self.applications().map(listeners));
         }
 
-        if self.is_built_in("console") {
-            let roots = DOCUMENT_ROOTS.iter().chain(&CONSOLE_ROOTS);
-            prefixes.extend(roots.map(|root| self.key(root, "")));
-        }
         if name.as_str() == REGION {
             // It mirrors these keys.
-            let roots = DOCUMENT_ROOTS.iter().chain(&["config-schema"]);
-            prefixes.extend(roots.map(|root| self.key(root, "")));
             prefixes.extend(["accounts/", "revoked/", "sessions/"].map(|it| self.key("auth", it)));
         }
 

@@ -1,14 +1,9 @@
 //! What the chain keeps in the store: its key, and the location of its queue.
 
-use catena_app::{
-    App,
-    module::{KeyPrefix, SharedKey},
-};
+use catena_app::{App, module::SharedKey};
 
 /// The first part of the chain's keys in the store.
 pub const KEY_ROOT: &str = "order-chain";
-
-pub(crate) const KEY_PREFIXES: &[KeyPrefix] = &[KeyPrefix::secret(KEY_ROOT)];
 
 /// The key with the URL of the chain's queue, without its password.
 pub fn queue_location(namespace: &str) -> String {

@@ -19,7 +19,6 @@ mod setup;
 pub(crate) use callers::Callers;
 pub(crate) use calls::{CALLS_MAX, Calls, Finished, Outcome, send, stored_trace};
 
-pub(crate) use key::KEY_PREFIXES;
 pub use key::{KEY_ROOT, chain_key, queue_location};
 pub(crate) use ledger::{Audit, COMPLETE_SINCE, ENTRIES_MAX, EntryState, Ledger};
 pub use queue_commands::{Action as QueueAction, Selection};

@@ -4,7 +4,7 @@ use catena_api::example::chat_service_server::ChatServiceServer;
 use catena_app::{
     ConnectionLimits, RunningService, Service, StartError,
     auth::Operation,
-    module::{Context, Examples, KeyPrefix, Module, PortFlag},
+    module::{Context, Examples, Module, PortFlag},
 };
 
 use super::{ChatMetrics, ChatOptions, ChatService};
@@ -52,10 +52,6 @@ impl Module for ChatModule {
             chat.drain().await;
         });
         context.serve(definition).await
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        const { &[KeyPrefix::visible("chat")] }
     }
 
     fn port_flag(&self) -> Option<PortFlag> {

@@ -7,7 +7,7 @@ use catena_api::{
 };
 use catena_app::{
     RunningService, StartError,
-    module::{Context, DatabaseFile, Key, KeyPrefix, Module, TypedKey, database_key},
+    module::{Context, DatabaseFile, Key, Module, TypedKey, database_key},
 };
 use catena_data::Tables;
 
@@ -87,10 +87,6 @@ impl Module for InventoryModule {
         };
         let service = chain::service(TABLES.owner()).grpc(InventoryServer::new(products));
         context.serve(service.grpc(LedgerServer::new(ledger))).await
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        chain::KEY_PREFIXES
     }
 
     fn database(&self) -> Option<DatabaseFile> {

@@ -7,10 +7,7 @@ use catena_api::{
 };
 use catena_app::{
     RunningService, StartError,
-    module::{
-        Context, DatabaseFile, Key, KeyPrefix, Module, ModuleSettings, TypedKey, database_key,
-        parse,
-    },
+    module::{Context, DatabaseFile, Key, Module, ModuleSettings, TypedKey, database_key, parse},
 };
 use catena_data::Tables;
 use catena_queue::Schedule;
@@ -180,10 +177,6 @@ impl Module for NotificationModule {
         context
             .serve(service.without_time_limit("/catena.notification.v1.Notifications/Follow"))
             .await
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        chain::KEY_PREFIXES
     }
 
     fn database(&self) -> Option<DatabaseFile> {

@@ -12,8 +12,8 @@ use catena_api::{
 use catena_app::{
     App, RunningService, StartError,
     module::{
-        Context, DatabaseFile, Examples, Key, KeyPrefix, Module, TypedKey, clap, database_key,
-        parse, shards_key,
+        Context, DatabaseFile, Examples, Key, Module, TypedKey, clap, database_key, parse,
+        shards_key,
     },
 };
 use catena_client::request;
@@ -216,10 +216,6 @@ impl Module for OrderModule {
             .without_time_limit("/catena.order.v1.QueueOperations/")
             .without_time_limit("/catena.order.v1.OrderOperations/");
         context.serve(service).await
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        chain::KEY_PREFIXES
     }
 
     fn database(&self) -> Option<DatabaseFile> {

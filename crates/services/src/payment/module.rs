@@ -5,10 +5,7 @@ use std::path::Path;
 use catena_api::{ledger::ledger_server::LedgerServer, payment::payments_server::PaymentsServer};
 use catena_app::{
     RunningService, StartError,
-    module::{
-        Context, DatabaseFile, Key, KeyPrefix, Module, ModuleSettings, TypedKey, database_key,
-        parse,
-    },
+    module::{Context, DatabaseFile, Key, Module, ModuleSettings, TypedKey, database_key, parse},
 };
 use catena_data::Tables;
 use catena_queue::Schedule;
@@ -149,10 +146,6 @@ impl Module for PaymentModule {
         };
         let service = chain::service(TABLES.owner()).grpc(PaymentsServer::new(balances));
         context.serve(service.grpc(LedgerServer::new(ledger))).await
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        chain::KEY_PREFIXES
     }
 
     fn database(&self) -> Option<DatabaseFile> {

@@ -6,8 +6,8 @@ use catena_api::{example::user_service_server, user::users_server::Users};
 use catena_app::{
     ConnectionLimits, Outbound, RunningService, StartError,
     module::{
-        Context, DatabaseFile, Examples, Key, KeyPrefix, Local, Module, ModuleSettings, Placement,
-        PortFlag, TypedKey, parse,
+        Context, DatabaseFile, Examples, Key, Local, Module, ModuleSettings, Placement, PortFlag,
+        TypedKey, parse,
     },
 };
 use catena_middleware::{Limits, admit::body::BodyLimits};
@@ -118,10 +118,6 @@ impl Module for UserModule {
             default: 50051,
             has_fallback: false,
         })
-    }
-
-    fn key_prefixes(&self) -> &'static [KeyPrefix] {
-        const { &[KeyPrefix::visible("users")] }
     }
 
     fn database(&self) -> Option<DatabaseFile> {

@@ -1,12 +1,8 @@
 //! [`Key`]: a key that may be a registration, as a folder and an id.
 
-use super::address::Address;
+use catena_key_roots::Root;
 
-/// Catena keeps its own data below `/ROOT/v1/NAMESPACE/`. Some of it has addresses and leases.
-const CATENA_ROOTS: &str = "acme auth backup certificates chat config config-gray config-history \
-    config-listener config-meta config-schema console databases gateway idempotency jobs limits \
-    mesh nacos nacos-service observe order-chain regions registry registry-client \
-    registry-override registry-service scaling users";
+use super::address::Address;
 
 /// Words that mark a lock or an election, if they are the id or a folder above the last one.
 const LOCK_WORDS: [&str; 4] = ["election", "leader", "lock", "mutex"];
@@ -66,12 +62,10 @@ impl<'a> Key<'a> {
         }
     }
 
+    /// Some of Catena's own data has addresses and leases. The roots without a version are those of
+    /// other frameworks, in which Catena registers too.
     pub(crate) fn is_of_catena(self) -> bool {
-        let parts = self
-            .folder
-            .strip_prefix('/')
-            .and_then(|path| path.split_once("/v1/"));
-        parts.is_some_and(|(root, _namespace)| CATENA_ROOTS.split(' ').any(|own| own == root))
+        Root::of(self.folder.as_bytes()).is_some_and(|root| root.prefix.ends_with("/v1/"))
     }
 
     /// Whether the id is an address, a number or a UUID, as in most registrations.
