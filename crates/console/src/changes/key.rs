@@ -50,7 +50,7 @@ pub(super) async fn plan<'a>(
     };
 
     for value in [before, check_value(after.as_bytes())?] {
-        store.check_no_instance(&key, value).await?;
+        store.check_no_instance(&key, value, lease).await?;
     }
 
     // No key has this revision, so the store only checks the permission.

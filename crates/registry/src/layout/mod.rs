@@ -270,6 +270,12 @@ impl Entry {
     }
 }
 
+/// Whether discovery takes a key for an instance, if somebody asks for the service that its folder names.
+#[doc(hidden)]
+pub fn is_foreign_instance(kv: &KeyValueView) -> bool {
+    kv.key.contains(&b'/') && foreign::is_registration(Place::NamedFolder, kv) == Ok(true)
+}
+
 /// Why a key or its value cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Unreadable(pub(crate) String);
