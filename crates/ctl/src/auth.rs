@@ -108,8 +108,12 @@ pub(crate) enum Command {
     },
     /// Replace the random secrets that Catena's processes share through the store
     ///
-    /// One of them fetches backups. The old values stop working within seconds.
-    ReplaceSecrets,
+    /// One of them fetches backups. A process that reaches the store refuses the old values within seconds.
+    ReplaceSecrets {
+        /// Also end all sessions, so that every account must log in again
+        #[arg(long)]
+        sessions: bool,
+    },
 }
 
 // Where the settings are. A doc comment would replace the help text of the subcommands.
@@ -152,7 +156,7 @@ impl Command {
             | Self::Rm { .. }
             | Self::Tokens { .. }
             | Self::Revoke { .. }
-            | Self::ReplaceSecrets => true,
+            | Self::ReplaceSecrets { .. } => true,
             Self::Token { source, .. } | Self::Public { source, .. } => {
                 AuthSource::parse(&source.auth) == Some(AuthSource::Store)
             }
@@ -241,8 +245,11 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
             let file = settings.public_file(jwks_url.as_deref());
             crate::print(&file.map_err(with_causes)?);
         }
-        Command::ReplaceSecrets => {
+        Command::ReplaceSecrets { sessions } => {
             replace_secrets(&*kv, namespace).await?;
+            if sessions {
+                end_sessions(&*kv, namespace).await?;
+            }
             audit::report_done(&*kv, "ctl-auth-replace-secrets", namespace, "").await;
         }
         Command::Revoke { subject } if !subject.is_empty() => {
@@ -345,6 +352,18 @@ async fn replace_secrets(kv: &dyn Kv, namespace: &str) -> Result<()> {
              collector's key, give them the new one: `catena ctl trace key` prints it",
         );
     }
+    Ok(())
+}
+
+/// Refresh tokens are random, so they outlast a new signing key.
+async fn end_sessions(kv: &dyn Kv, namespace: &str) -> Result<()> {
+    let all = request::delete_prefix(format!("/auth/v1/{namespace}/sessions/"));
+    let response = kv.delete_range(all).await;
+    let ended = response.context("cannot end the sessions")?.deleted;
+    crate::print(&format!(
+        "ended sessions: {ended}; their access tokens work until they expire, unless the signing \
+         key is replaced"
+    ));
     Ok(())
 }
 

@@ -17,11 +17,14 @@ use tonic::{Request, metadata::MetadataMap};
 
 use crate::App;
 
-/// A secret that was replaced or deleted is still accepted for at most this long.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// A secret that was replaced or deleted is still accepted for at most this long, unless the store is down.
+const CACHE_TIME: Duration = Duration::from_secs(2);
 
 /// If the store does not answer within this time, the last value still counts.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// After such a timeout, checks do not wait for the store again for this long.
+const OUTAGE_CACHE_TIME: Duration = Duration::from_secs(10);
 
 /// A random secret in the store, which authenticates calls that no user makes, such as those of
 /// `catena ctl`. Services cannot sign tokens.
@@ -33,8 +36,9 @@ pub struct SharedKey {
     owner: &'static str,
     /// The last value that was read.
     known: Arc<Mutex<Option<Bytes>>>,
-    /// When a check has last begun to read it again.
-    refreshed_at: Arc<Mutex<Instant>>,
+    /// From this time on, every check reads the secret again, until one of these reads has ended.
+    stale_at: Arc<Mutex<Instant>>,
+    cache_time: Duration,
 }
 
 impl SharedKey {
@@ -46,8 +50,15 @@ impl SharedKey {
             header,
             owner,
             known: Arc::default(),
-            refreshed_at: Arc::new(Mutex::new(Instant::now())),
+            stale_at: Arc::new(Mutex::new(Instant::now())),
+            cache_time: CACHE_TIME,
         }
+    }
+
+    /// Makes every check read the store, so that a replaced secret stops working at once.
+    pub fn without_cache(mut self) -> Self {
+        self.cache_time = Duration::ZERO;
+        self
     }
 
     /// The secret. Creates it if the store has none.
@@ -88,8 +99,8 @@ impl SharedKey {
                 .is_some_and(|(key, given)| hash(&key).as_ref() == hash(given).as_ref())
         };
         Box::pin(async move {
-            if matches(self.known()) && self.begin_refresh() {
-                let _last_value_stays = timeout(REFRESH_TIMEOUT, self.read()).await;
+            if matches(self.known()) {
+                self.refresh_if_stale().await;
             }
             if matches(self.known()) || (given.is_some() && matches(self.read().await?)) {
                 return Ok(());
@@ -100,14 +111,17 @@ impl SharedKey {
         })
     }
 
-    /// Whether the next refresh is due. Only one of several checks gets `true`.
-    fn begin_refresh(&self) -> bool {
-        let mut refreshed_at = self.refreshed_at.lock();
-        let is_due = refreshed_at.elapsed() >= REFRESH_INTERVAL;
-        if is_due {
-            *refreshed_at = Instant::now();
+    async fn refresh_if_stale(&self) {
+        let begun = Instant::now();
+        if begun < *self.stale_at.lock() {
+            return;
         }
-        is_due
+
+        let stale_at = match timeout(REFRESH_TIMEOUT, self.read()).await {
+            Ok(Ok(_)) => begun + self.cache_time,
+            Ok(Err(_)) | Err(_) => Instant::now() + OUTAGE_CACHE_TIME,
+        };
+        *self.stale_at.lock() = stale_at;
     }
 
     async fn read(&self) -> Result<Option<Bytes>> {

@@ -149,7 +149,8 @@ fn interval(text: &str) -> Result<String, String> {
 /// The secret that administrators and backup services read in the store. Tokens do not replace it.
 pub(crate) fn key(app: &App) -> SharedKey {
     let name = format!("/{KEY_ROOT}/v1/{}/key", app.namespace());
-    SharedKey::new(app, name, KEY_HEADER, "the backup service")
+    // A backup has the new secrets, so an old secret must not fetch one even for a moment.
+    SharedKey::new(app, name, KEY_HEADER, "the backup service").without_cache()
 }
 
 /// Whose SQLite databases a backup has.
