@@ -1,4 +1,4 @@
-//! The health checks of the backups. The last backup is good if it is recent, and in two places.
+//! The health checks of the backup service. The last backup is good if it is recent, and in two places.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use catena_collector::{
 use catena_util::now_ms;
 use tokio::time::timeout;
 
-use crate::records::{Records, Reports, SERVICE, Schedule};
+use crate::records::{Deletion, Records, Reports, SERVICE, Schedule};
 
 /// A backup that is due may take a quarter of the interval, within these limits.
 const DELAY_MS_MIN: i64 = 30_000;
@@ -23,18 +23,28 @@ impl CheckSource for Records {
 
     async fn checks(&self, limit: Duration) -> Vec<Check> {
         match timeout(limit, self.read()).await {
-            Ok(Ok(reports)) => checks(&reports, now_ms()),
+            Ok(Ok(reports)) => {
+                let mut checks = checks(&reports, now_ms());
+                let by_revision = reports.deletions.chunk_by(|a, b| a.revision == b.revision);
+                checks.extend(by_revision.map(|deletions| self.check_deletions(deletions)));
+                checks
+            }
             Ok(Err(error)) => vec![unknown(&error.to_string())],
             Err(_elapsed) => vec![unknown("no answer")],
         }
     }
 
-    /// Deletes the problems of a machine, and a schedule that no instance follows.
-    async fn forget(&self, machine: &str) -> catena_client::Result<()> {
+    /// Deletes the problems of a machine or of a revision, and a schedule that no instance follows.
+    async fn forget(&self, place: &str) -> catena_client::Result<()> {
         let reports = self.read().await?;
         for (id, problem) in &reports.problems {
-            if problem.machine == machine {
+            if problem.machine == place {
                 self.delete_problem(id).await?;
+            }
+        }
+        for deletion in &reports.deletions {
+            if place_of(deletion) == place {
+                self.delete_deletion(deletion).await?;
             }
         }
 
@@ -43,6 +53,41 @@ impl CheckSource for Records {
         }
         Ok(())
     }
+
+    async fn databases_on(&self, host: &str) -> catena_client::Result<Vec<String>> {
+        let instances = self.read().await?.instances.into_values();
+        let on_host = instances.filter(|instance| instance.machine == host);
+        Ok(on_host.flat_map(|instance| instance.databases).collect())
+    }
+}
+
+impl Records {
+    /// The deletions belong to one revision. Their alert has the kind `backup`, because collectors of
+    /// 0.6.0 cannot read the incidents if one has an unknown kind.
+    fn check_deletions(&self, deletions: &[Deletion]) -> Check {
+        let revision = deletions[0].revision;
+        let prefixes = Vec::from_iter(deletions.iter().map(|deletion| deletion.prefix.as_str()));
+        let detail = format!(
+            "revision {revision} has deleted keys that Catena needs, below {}",
+            prefixes.join(", ")
+        );
+        let advice = format!(
+            "`catena backup recover --undo {revision}` shows the repair, and --apply makes it. If \
+             the deletion was intended, or is repaired from a backup, run `catena etcdctl del \
+             --prefix {}`",
+            self.deletions_prefix(revision)
+        );
+
+        let place = place_of(&deletions[0]);
+        let mut check = Check::of_alert(AlertKind::Backup, (SERVICE, &place), detail);
+        check.name = "keys";
+        check.subject = place;
+        check.with(State::Failure, advice).critical()
+    }
+}
+
+fn place_of(deletion: &Deletion) -> String {
+    format!("revision {}", deletion.revision)
 }
 
 fn checks(reports: &Reports, now_ms: i64) -> Vec<Check> {

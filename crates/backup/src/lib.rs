@@ -13,7 +13,7 @@
 //! | `save` | creates a backup |
 //! | `names`, `directory` | the backups of a machine, and its free space |
 //! | `retention` | when a backup is deleted |
-//! | `service` | the built-in service: its schedule, its routes and their client |
+//! | `service` | the built-in service: its schedule, its routes and their client, and the watch for deleted keys |
 //! | `records`, `health` | the keys of the service in the store, and the checks that follow from them |
 //! | `bucket` | encrypted copies in a bucket with the API of S3 |
 //! | `source` | reads a backup from a file or from the bucket |

@@ -8,6 +8,7 @@
 //! | `lock` | the id of the instance that saves a backup | the attempt ends |
 //! | `instances/ID` | [`Instance`] | the instance's lease ends |
 //! | `problems/ID` | [`Problem`] | the instance has all copies, or an operator closes its incident |
+//! | `deletions/REVISION/ROOT` | [`Deletion`] | the revision is undone, or an operator closes its incident |
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -27,6 +28,7 @@ const SCHEDULE: &str = "schedule";
 const LOCK: &str = "lock";
 const INSTANCES: &str = "instances/";
 const PROBLEMS: &str = "problems/";
+const DELETIONS: &str = "deletions/";
 
 /// The last scheduled backup.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -84,6 +86,21 @@ pub(crate) struct Problem {
     pub(crate) text: String,
 }
 
+/// A revision that has deleted keys that Catena needs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Deletion {
+    pub(crate) revision: i64,
+    /// The root of these keys, with the namespace.
+    pub(crate) prefix: String,
+}
+
+impl Deletion {
+    fn name(&self) -> String {
+        let root = self.prefix.split('/').nth(1).unwrap_or_default();
+        format!("{DELETIONS}{}/{root}", self.revision)
+    }
+}
+
 /// All keys, at one revision. Instances and problems are listed by the instance's id.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reports {
@@ -93,6 +110,8 @@ pub(crate) struct Reports {
     pub(crate) instances: BTreeMap<String, Instance>,
     /// The copies that have failed.
     pub(crate) problems: BTreeMap<String, Problem>,
+    /// Those of one revision are next to each other.
+    pub(crate) deletions: Vec<Deletion>,
 }
 
 /// The keys of the backup services of one namespace, and the source of their health checks.
@@ -136,6 +155,10 @@ impl Records {
                 && let Ok(problem) = serde_json::from_slice(&value)
             {
                 reports.problems.insert(id.to_owned(), problem);
+            } else if name.starts_with(DELETIONS)
+                && let Ok(deletion) = serde_json::from_slice(&value)
+            {
+                reports.deletions.push(deletion);
             }
         }
         Ok(reports)
@@ -177,6 +200,19 @@ impl Records {
     pub(crate) async fn put_problem(&self, id: &str, problem: &Problem) -> Result<()> {
         let name = format!("{PROBLEMS}{id}");
         self.put(&name, encode(problem), 0).await
+    }
+
+    pub(crate) async fn put_deletion(&self, deletion: &Deletion) -> Result<()> {
+        self.put(&deletion.name(), encode(deletion), 0).await
+    }
+
+    pub(crate) async fn delete_deletion(&self, deletion: &Deletion) -> Result<()> {
+        self.delete(&deletion.name()).await
+    }
+
+    /// The start of the keys of all deletions in one revision.
+    pub(crate) fn deletions_prefix(&self, revision: i64) -> String {
+        self.key(&format!("{DELETIONS}{revision}/"))
     }
 
     async fn put(&self, name: &str, value: Vec<u8>, lease: i64) -> Result<()> {

@@ -25,6 +25,8 @@ pub enum Kind {
     Grant,
     /// A random secret that processes share. They create a missing one, and follow a new one.
     SharedSecret,
+    /// The CA of the mesh. An earlier one may have been replaced on purpose.
+    Authority,
     /// The database that a service uses. A service must not get a second one.
     DatabaseIdentity,
     /// It describes the running system, so an old value is wrong.
@@ -48,6 +50,9 @@ pub struct Root {
     pub is_routine: bool,
     /// Whether its leases belong to processes, so that a restore deletes their keys.
     pub is_of_processes: bool,
+    /// Whether its loss needs no repair, because its keys are short-lived or are written again. The
+    /// backup service reports the deletion of any other root.
+    pub is_expendable: bool,
     /// The built-in services whose role may write all of its keys in their namespace.
     pub writers: &'static [&'static str],
 }
@@ -57,17 +62,23 @@ const DOCUMENT_WRITERS: &[&str] = &["gateway", "console", "region"];
 /// All roots.
 pub const ROOTS: [Root; 31] = [
     // The registry.
-    root("/registry/v1/", Kind::Data).routine().of_processes(),
+    root("/registry/v1/", Kind::Data)
+        .expendable()
+        .routine()
+        .of_processes(),
     root("/registry-client/v1/", Kind::Data)
+        .expendable()
         .routine()
         .of_processes(),
     root("/registry-override/v1/", Kind::Data).written_by(&["console"]),
     root("/registry-service/v1/", Kind::Data),
     root("/microservices/", Kind::Data)
+        .expendable()
         .global()
         .routine()
         .of_processes(),
     root("/services/", Kind::Data)
+        .expendable()
         .global()
         .routine()
         .of_processes(),
@@ -75,13 +86,18 @@ pub const ROOTS: [Root; 31] = [
     root("/nacos-service/v1/", Kind::Data),
     // Configuration documents. A gray rule contains an escaped document, in which no secret can be found.
     root("/config/v1/", Kind::Document).written_by(DOCUMENT_WRITERS),
-    root("/config-meta/v1/", Kind::OfDocument).written_by(DOCUMENT_WRITERS),
+    root("/config-meta/v1/", Kind::OfDocument)
+        .expendable()
+        .written_by(DOCUMENT_WRITERS),
     root("/config-history/v1/", Kind::History).written_by(DOCUMENT_WRITERS),
+    // Without its gray rules, all instances use the published document. `ctl config rm` deletes them too.
     root("/config-gray/v1/", Kind::OfDocument)
+        .expendable()
         .written_by(DOCUMENT_WRITERS)
         .secret(),
     root("/config-schema/v1/", Kind::Data).written_by(&["gateway", "region"]),
     root("/config-listener/v1/", Kind::State)
+        .expendable()
         .written_by(&["gateway"])
         .routine()
         .of_processes(),
@@ -95,18 +111,25 @@ pub const ROOTS: [Root; 31] = [
             ("visitor-key", Kind::SharedSecret),
         ]),
     root("/certificates/v1/", Kind::State)
+        .expendable()
         .global()
         .with(&[("locked-out/", Kind::Revocation)]),
     root("/mesh/v1/", Kind::Data)
         .written_by(&["mesh"])
         .secret()
-        .with(&[("tokens/", Kind::Grant), ("query-key", Kind::SharedSecret)]),
+        .with(&[
+            ("tokens/", Kind::Grant),
+            ("query-key", Kind::SharedSecret),
+            ("authority", Kind::Authority),
+            ("certificate", Kind::Authority),
+        ]),
     // The gateway.
     root("/acme/v1/", Kind::Data)
         .written_by(&["gateway"])
         .secret(),
     root("/gateway/v1/", Kind::Data).written_by(&["gateway"]),
     root("/idempotency/v1/", Kind::Data)
+        .expendable()
         .written_by(&["gateway"])
         .secret()
         .routine(),
@@ -115,6 +138,7 @@ pub const ROOTS: [Root; 31] = [
         .secret()
         .routine(),
     root("/limits/v1/", Kind::Data)
+        .expendable()
         .written_by(&["gateway"])
         .routine(),
     // Services and their databases.
@@ -165,6 +189,7 @@ const fn root(prefix: &'static str, kind: Kind) -> Root {
         is_secret: false,
         is_routine: false,
         is_of_processes: false,
+        is_expendable: false,
         writers: &[],
     }
 }
@@ -203,6 +228,11 @@ impl Root {
 
     const fn secret(mut self) -> Self {
         self.is_secret = true;
+        self
+    }
+
+    const fn expendable(mut self) -> Self {
+        self.is_expendable = true;
         self
     }
 

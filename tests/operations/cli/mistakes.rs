@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
+use catena_key_roots::ROOTS;
 use framework::{free_port, http_request_with};
 
 use crate::{
@@ -71,6 +72,69 @@ fn deletion_of_all_keys_is_undone() {
     run(&format!("{undo} --prefix /shop/ --leased --apply"));
     assert!(run(&format!("etcdctl lease timetolive {lease} --keys")).contains("/shop/instance"));
     assert!(run(&format!("{undo} --apply")).contains("there is nothing to change"));
+}
+
+/// Y8.
+#[test]
+fn each_deleted_root_is_written_again_or_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let _member = member.start(&[]);
+    let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
+    let status = || output(&mut command(&member, dir.path(), "status"));
+    let values = |prefix: &str| run(&format!("etcdctl get {prefix} --prefix"));
+
+    let services = "run user backup --backup-interval off --backup-reserve 1MiB --state-dir state";
+    let _services = RunningProgram::start(&mut command(&member, dir.path(), services));
+    let is_running = || {
+        values("/registry/v1/").contains("/user/")
+            && values("/config-listener/v1/").contains("/user/")
+            && values("/databases/v1/").contains("/user/")
+            && values("/observe/v1/").contains("/instances/")
+    };
+    wait_until("the services run", is_running);
+    run("backup first.tar.gz");
+    let secret = values("/backup/v1/default/key");
+
+    // Most roots are empty in this small system.
+    let mut mistakes = Vec::new();
+    for root in &ROOTS {
+        // The deletion of this root would take the earlier reports with it.
+        if root.prefix == "/observe/v1/" {
+            undo_reported(&member, dir.path(), &mut mistakes);
+        }
+
+        let filler = root.prefix_in("default") + "filler-";
+        run(&format!("etcdctl put {filler}1 a"));
+        run(&format!("etcdctl put {filler}2 b"));
+        let deletion = run(&format!("etcdctl del {} --prefix -w json", root.prefix));
+        if !root.is_expendable {
+            mistakes.push((revision(&deletion), filler));
+        }
+    }
+    undo_reported(&member, dir.path(), &mut mistakes);
+
+    wait_until("the services have written their keys again", is_running);
+    wait_until("the status passes", || status().status.success());
+    assert_eq!(values("/backup/v1/default/key"), secret);
+    assert!(run("backup second.tar.gz").contains("users.db"));
+}
+
+/// Waits until `catena status` names each revision, and undoes it. Each has deleted keys with a prefix.
+fn undo_reported(member: &Member, dir: &Path, mistakes: &mut Vec<(i64, String)>) {
+    let run = |line: &str| succeed(&mut command(member, dir, line));
+    for (mistake, prefix) in mistakes.drain(..) {
+        let undo = format!("backup recover --undo {mistake}");
+        wait_until(&format!("the status names {prefix}"), || {
+            let status = output(&mut command(member, dir, "status"));
+            let text = String::from_utf8_lossy(&status.stdout);
+            !status.status.success() && text.contains(&format!("`catena {undo}`"))
+        });
+
+        run(&format!("{undo} --apply"));
+        let value = run(&format!("etcdctl get {prefix}2 --print-value-only"));
+        assert_eq!(value, "b\n", "{prefix}");
+    }
 }
 
 #[test]

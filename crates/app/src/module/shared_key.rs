@@ -1,6 +1,6 @@
 //! [`SharedKey`]: a secret that built-in services share through the store.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use catena_client::{
@@ -134,7 +134,13 @@ impl SharedKey {
             .kvs
             .first()
             .map(|found| Bytes::copy_from_slice(&found.value()));
-        self.known.lock().clone_from(&key);
+        let previous = mem::replace(&mut *self.known.lock(), key.clone());
+        if previous.is_some() && key.is_none() {
+            tracing::warn!(
+                key = self.name,
+                "somebody has deleted a shared secret, so a new one is created when it is needed"
+            );
+        }
         Ok(key)
     }
 

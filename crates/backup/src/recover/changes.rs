@@ -41,9 +41,13 @@ impl Action {
     /// How a key gets its earlier state back, if that is always safe for its kind.
     pub(super) fn to_restore(kind: Kind, was_present: bool, is_present: bool) -> Self {
         match (kind, was_present, is_present) {
-            (Kind::Revocation | Kind::DatabaseIdentity, true, false) => Self::Create,
+            (Kind::Revocation | Kind::DatabaseIdentity | Kind::Authority, true, false) => {
+                Self::Create
+            }
             (Kind::Revocation | Kind::Grant, ..) => Self::Skip("access that has ended stays ended"),
-            (Kind::SharedSecret, ..) => Self::Skip("a secret that was replaced stays replaced"),
+            (Kind::SharedSecret | Kind::Authority, ..) => {
+                Self::Skip("a secret that was replaced stays replaced")
+            }
             (Kind::History | Kind::OfDocument, ..) => {
                 Self::Skip("a recovered document gets a new version")
             }
@@ -107,6 +111,16 @@ pub(super) async fn show_and_apply(
     }
     if changes.iter().any(|change| change.restores(Kind::Grant)) {
         print_to_stderr("warning: deleted tokens return, also if they were deleted on purpose");
+    }
+    if recovery.is_from_backup()
+        && changes
+            .iter()
+            .any(|change| change.restores(Kind::Authority))
+    {
+        print_to_stderr(
+            "warning: the mesh gets the CA of the backup; if you have replaced the CA since, \
+             replace it again",
+        );
     }
     if recovery.is_from_backup()
         && changes

@@ -42,6 +42,8 @@ pub(super) struct Touched {
     pub(super) after: Option<KeyValueView>,
     /// Whether another revision has changed it since.
     pub(super) is_written_since: bool,
+    /// The revision of that change, if it has created the key again, and is the only one.
+    pub(super) recreated_at: Option<i64>,
 }
 
 #[derive(Debug, Default)]
@@ -126,6 +128,9 @@ impl History {
         if !chosen.iter().any(|range| range.contains(&revision)) {
             self.republished.extend(document_in_history(&key));
             if let Some(touched) = self.keys.get_mut(&key) {
+                let is_creation = event.kind() == EventType::Put && touched.after.is_none();
+                touched.recreated_at =
+                    (is_creation && !touched.is_written_since).then_some(revision);
                 touched.is_written_since = true;
             }
         } else if key.starts_with(prefix.as_bytes()) {
@@ -138,6 +143,7 @@ impl History {
                 before,
                 after: (event.kind() == EventType::Put).then_some(pair),
                 is_written_since: false,
+                recreated_at: None,
             };
             self.keys.insert(key, touched);
         }

@@ -10,7 +10,7 @@ use catena_text::printable;
 use super::{
     changes::{Action, Change, kind_of, show_and_apply},
     command::{Earlier, RecoverOptions, Recovery},
-    history::{History, Touched},
+    history::{History, Revisions, Touched},
 };
 use crate::records::Records;
 
@@ -52,7 +52,27 @@ pub(super) async fn undo(options: &RecoverOptions, modules: &[&'static dyn Modul
         origin: format!("the store before revision {first}"),
         modules,
     };
-    show_and_apply(&recovery, Arc::new(store), changes).await
+    show_and_apply(&recovery, Arc::new(store), changes).await?;
+
+    if options.apply {
+        let records = Records::new(&app);
+        let ended = end_reports(&records, &options.undo, prefix).await;
+        ended.context("the keys are back, but `catena status` may still report their deletion")?;
+    }
+    Ok(())
+}
+
+/// Deletes the reports of the deletions that are undone as a whole.
+async fn end_reports(records: &Records, undone: &[Revisions], prefix: &str) -> Result<()> {
+    for deletion in records.read().await?.deletions {
+        let is_chosen = undone
+            .iter()
+            .any(|range| range.contains(&deletion.revision));
+        if is_chosen && deletion.prefix.starts_with(prefix) {
+            records.delete_deletion(&deletion).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Its path and its machine.
@@ -77,6 +97,7 @@ fn reverse(history: &History, restores_leased: bool) -> Vec<Change> {
             before,
             after,
             is_written_since,
+            recreated_at,
         } = touched;
         let content = |pair: &catena_api::KeyValueView| (pair.value.clone(), pair.lease);
         if before.as_ref().map(content) == after.as_ref().map(content) {
@@ -85,7 +106,10 @@ fn reverse(history: &History, restores_leased: bool) -> Vec<Change> {
 
         let kind = kind_of(key);
         let has_lease = before.iter().chain(after).any(|pair| pair.lease != 0);
-        let action = if *is_written_since || history.has_successor(key) {
+        let action = if kind == Kind::SharedSecret && recreated_at.is_some() {
+            // A service has only created the missing secret. Other programs still use the old one.
+            Action::Replace
+        } else if *is_written_since || history.has_successor(key) {
             Action::Keep("it was written since")
         } else if has_lease && !restores_leased && kind != Kind::Revocation {
             // The owner of a lock may have given it up, and would never delete it again.
@@ -100,7 +124,7 @@ fn reverse(history: &History, restores_leased: bool) -> Vec<Change> {
             action,
             key: key.clone(),
             earlier: before.clone(),
-            seen_at: after.as_ref().map_or(0, |pair| pair.mod_revision),
+            seen_at: recreated_at.unwrap_or(after.as_ref().map_or(0, |pair| pair.mod_revision)),
         });
     }
     changes
@@ -144,6 +168,34 @@ mod tests {
             );
         }
         (values, history)
+    }
+
+    /// Y7.
+    #[test]
+    fn deleted_secret_returns_unless_somebody_has_replaced_it_since() {
+        let pair = |value: &'static str, mod_revision| {
+            let view = KeyValueView {
+                key: "/observe/v1/default/ingest-key".into(),
+                value: value.into(),
+                mod_revision,
+                ..KeyValueView::default()
+            };
+            view.encode()
+        };
+        let deletion = Event::new(EventType::Delete, &pair("", 3), Some(&pair("old", 2)));
+        let creation = Event::new(EventType::Put, &pair("new", 4), None);
+        let replacement = Event::new(EventType::Put, &pair("chosen", 5), Some(&pair("new", 4)));
+
+        let mut history = History::default();
+        for (event, action, seen_at) in [
+            (deletion, Action::Create, 0),
+            (creation, Action::Replace, 4),
+            (replacement, Action::Keep("it was written since"), 0),
+        ] {
+            history.add(&event, &[3..=3, 9..=9], "");
+            let change = reverse(&history, false).remove(0);
+            assert_eq!((change.action, change.seen_at), (action, seen_at));
+        }
     }
 
     proptest! {

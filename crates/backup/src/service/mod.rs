@@ -2,6 +2,7 @@
 //! [`crate::records`], and fetch files from each other over HTTP.
 
 mod client;
+mod deletions;
 pub(crate) mod full_store;
 mod module;
 mod peers;

@@ -11,7 +11,7 @@ use catena_app::{
 };
 use tempfile::TempDir;
 
-use super::{peers, routes, schedule::Scheduler};
+use super::{deletions, peers, routes, schedule::Scheduler};
 use crate::{
     archive::Manifest,
     bucket::{self, Address, Bucket, Destination},
@@ -285,6 +285,7 @@ impl Module for BackupModule {
         saver.directory.clean();
         let (router, expiry) = routes::router(saver.clone());
         context.spawn(expiry);
+        context.spawn(deletions::watch(context.app().clone()));
         let service = Service::new(SERVICE)
             .http(router)
             .access("/v1/{*rest}", Access::Public)

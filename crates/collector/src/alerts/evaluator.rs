@@ -257,6 +257,7 @@ impl Alerts {
                 .add_versions(&registered, Source::Registry, now_ms());
             checks.extend(declared);
             checks.extend(store.borrow().checks(now_ms()));
+            self.declared.name_old_databases(&mut checks, limit).await;
 
             let new = || Box::new(Detector::new(self.history.clone(), now_ms()));
             let step = self.step(&app, detector.take().unwrap_or_else(new), checks, incidents);

@@ -30,7 +30,7 @@ pub enum AlertKind {
     Quorum,
     /// A service has lost all instances.
     Service,
-    /// A backup has failed, or is overdue.
+    /// A backup has failed or is overdue, or keys that Catena needs were deleted.
     Backup,
 }
 
@@ -83,7 +83,7 @@ impl AlertKind {
             Self::Member => ("member", ("member does not work", "成员故障"), &[Outage, Lasting]),
             Self::Quorum => ("quorum", ("quorum unavailable", "多数派不可用"), &[Outage]),
             Self::Service => ("service", ("no instance", "没有可用实例"), &[Outage, NeedsDisk]),
-            Self::Backup => ("backup", ("backup has failed", "备份失败"), &[Outage, Lasting, NeedsDisk]),
+            Self::Backup => ("backup", ("backup failed, or keys deleted", "备份失败或键被删除"), &[Outage, Lasting, NeedsDisk]),
         }
     }
 

@@ -57,6 +57,9 @@ pub struct Check {
     /// The host of the process that has reported the subject; empty if it is unknown.
     #[serde(skip)]
     pub(crate) host: String,
+    /// If the check reports that a machine has returned with an old disk, its host.
+    #[serde(skip)]
+    pub(crate) old_disk_of: Option<String>,
     /// For the certificate of a member that renews it automatically, its lifetime in seconds.
     #[serde(skip)]
     pub(crate) renewal_lifetime: Option<f64>,
@@ -79,6 +82,7 @@ impl Check {
             is_critical: false,
             alerts_as_warning: false,
             host: String::new(),
+            old_disk_of: None,
             renewal_lifetime: None,
             is_renewed_in_time: false,
         }

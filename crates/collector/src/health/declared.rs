@@ -4,9 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use catena_client::Result;
 use catena_util::task::join_all;
+use tokio::time::{Instant, timeout_at};
 
 use super::Check;
 use crate::alerts::AlertKind;
+
+const RESTORE_DATABASES: &str = ". The databases have lost their later changes: restore them from \
+    another machine's last backup, with `catena backup restore --databases-only`";
 
 /// The checks that a service declares. They run in other processes, also while the service is down.
 #[tonic::async_trait]
@@ -19,6 +23,9 @@ pub trait CheckSource: Send + Sync {
 
     /// Forgets the failures of a place, because an operator has closed their incident.
     async fn forget(&self, place: &str) -> Result<()>;
+
+    /// The services that have an SQLite database on a machine.
+    async fn databases_on(&self, host: &str) -> Result<Vec<String>>;
 }
 
 /// All sources of a program, which passes them to the collector and the console.
@@ -29,6 +36,31 @@ impl DeclaredChecks {
     pub(crate) async fn checks(&self, limit: Duration) -> Vec<Check> {
         let running = Vec::from_iter(self.0.iter().map(|source| source.checks(limit)));
         join_all(running).await.concat()
+    }
+
+    /// Adds the SQLite databases of a machine to the check of its old disk, because only the store
+    /// catches up. Returns within `limit`.
+    pub(crate) async fn name_old_databases(&self, checks: &mut [Check], limit: Duration) {
+        let deadline = Instant::now() + limit;
+        for check in checks {
+            let Some(host) = &check.old_disk_of else {
+                continue;
+            };
+            let mut services = Vec::new();
+            for source in &self.0 {
+                if let Ok(Ok(found)) = timeout_at(deadline, source.databases_on(host)).await {
+                    services.extend(found);
+                }
+            }
+
+            if !services.is_empty() {
+                check.detail += &format!(
+                    "; no other member can repair its SQLite databases: {}",
+                    services.join(", ")
+                );
+                check.advice += RESTORE_DATABASES;
+            }
+        }
     }
 
     pub(crate) async fn forget(&self, kind: AlertKind, place: &str) -> Result<()> {

@@ -60,6 +60,13 @@ pub async fn list(
         checks
     };
 
+    let store = async {
+        let mut checks = store.await;
+        let left = deadline.saturating_duration_since(Instant::now());
+        declared.name_old_databases(&mut checks, left).await;
+        checks
+    };
+
     let (mut checks, others, declared) =
         tokio::join!(store, others, declared.checks(limit * 2 / 3));
     checks.extend(others.into_iter().chain(declared));

@@ -1,5 +1,7 @@
 //! [`MemberState`]: one member of the store, and its checks.
 
+use http::Uri;
+
 use super::{Answer, Check, State, check::CORRECT_FILE};
 use crate::alerts::{AlertKind, STORE, span, time};
 
@@ -189,7 +191,11 @@ impl MemberState {
     fn check_rollback(&self, answer: &Answer) -> Option<Check> {
         let age_secs = answer.progress.rollback_seconds?;
         let detail = format!("was put back to an earlier state {} ago", span(age_secs));
-        let check = self.about_part("disk", &detail);
+        let url = self.address.parse::<Uri>().unwrap_or_default();
+        let check = Check {
+            old_disk_of: url.host().map(str::to_owned),
+            ..self.about_part("disk", &detail)
+        };
         past_event(check, (age_secs * 1e3) as i64, FIND_ROLLBACK)
     }
 

@@ -117,6 +117,11 @@ async fn protected_keys_and_binary_values_are_refused(chain: &mut Chain) -> Resu
         ("user/1", "127.0.0.1:1", 403),
         ("/team/user/a", "127.0.0.1:1", 403),
         ("/team/a", r#"{"Addr":"127.0.0.1:1"}"#, 403),
+        (
+            "kitex/registry-etcd/stock/127.0.0.1:1",
+            r#"{"address":"127.0.0.1:1","weight":10}"#,
+            403,
+        ),
         ("", "a", 400),
         ("/shop/a\n", "a", 400),
         ("/shop/\u{202e}a", "a", 400),

@@ -1,0 +1,204 @@
+//! Notices when somebody deletes keys that Catena needs, and reports the revision that must be undone.
+//!
+//! Events do not say which request has deleted a key. But Catena's own commands remove one account, one
+//! document or one user at a time. So a revision is reported if it has
+//!
+//! - deleted a shared secret,
+//! - deleted a revocation whose lease has not ended, or
+//! - emptied a root by deleting several keys, of which one had no lease.
+//!
+//! Keys that the running system has written again do not count. A new secret is not the old one, so it
+//! counts. The report is a key of [`Records`], and fails the health check `keys`.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use catena_api::KeyValueView;
+use catena_app::App;
+use catena_client::{
+    Kv, Result,
+    pb::{
+        LeaseTimeToLiveRequest, RangeRequest, WatchCreateRequest, watch_create_request::FilterType,
+    },
+    request,
+};
+use catena_key_roots::{Key, Kind, ROOTS};
+use catena_util::task::join_all;
+use tokio::time::sleep;
+
+use crate::records::{Deletion, Records};
+
+/// The time that services get to write their keys again.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
+
+/// The pause after a failed request.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// The most keys of one root and revision that are read.
+const SUSPECTS_MAX: usize = 100;
+
+/// Watches the roots in the namespace of `app`. Never returns.
+pub(super) async fn watch(app: App) {
+    let roots = ROOTS.iter().filter(|root| !root.is_expendable);
+    let watches = roots.map(|root| {
+        let watch = RootWatch {
+            kv: app.kv(),
+            records: Records::new(&app),
+            prefix: root.prefix_in(app.namespace()),
+            next_revision: 0,
+        };
+        watch.run()
+    });
+    join_all(Vec::from_iter(watches)).await;
+}
+
+struct RootWatch {
+    kv: Arc<dyn Kv>,
+    records: Records,
+    prefix: String,
+    /// The first revision that is not yet judged; 0 before the first watch.
+    next_revision: i64,
+}
+
+impl RootWatch {
+    async fn run(mut self) {
+        loop {
+            let Err(error) = self.follow().await;
+            if error.is_compacted() {
+                self.next_revision = 0;
+            } else {
+                tracing::debug!(%error, prefix = self.prefix, "cannot watch for deleted keys");
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    async fn follow(&mut self) -> Result<Infallible> {
+        let deletions = WatchCreateRequest {
+            start_revision: self.next_revision,
+            filters: vec![FilterType::Noput.into()],
+            // A watch that resumes then does not begin at a revision that is long compacted.
+            progress_notify: true,
+            ..request::watch_prefix(self.prefix.clone())
+        };
+        let mut watcher = self.kv.watch(deletions).await?;
+        if self.next_revision == 0 {
+            self.next_revision = watcher.created().revision + 1;
+        }
+
+        loop {
+            let response = watcher.next().await?;
+            if response.is_progress() {
+                self.next_revision = response.header.revision + 1;
+            }
+
+            let pairs = response.events.iter().filter_map(|event| event.kv());
+            let deleted = Vec::from_iter(pairs.map(|pair| pair.view()));
+            for pairs in deleted.chunk_by(|a, b| a.mod_revision == b.mod_revision) {
+                let revision = pairs[0].mod_revision;
+                let keys = Vec::from_iter(pairs.iter().map(|pair| pair.key.clone()));
+                self.judge(revision, keys).await?;
+                self.next_revision = revision + 1;
+            }
+        }
+    }
+
+    /// Reports the revision if one of its keys is lost.
+    async fn judge(&self, revision: i64, mut keys: Vec<Bytes>) -> Result<()> {
+        let is_emptied = keys.len() > 1 && self.was_empty(revision).await?;
+        if !is_emptied {
+            keys.retain(|key| matches!(Key::of(key).kind, Kind::SharedSecret | Kind::Revocation));
+        }
+        keys.sort_by_key(|key| Key::of(key).kind != Kind::SharedSecret);
+
+        let mut suspects = Vec::new();
+        for key in keys.into_iter().take(SUSPECTS_MAX) {
+            suspects.extend(self.suspect(key, revision).await?);
+        }
+        if suspects.is_empty() {
+            return Ok(());
+        }
+
+        sleep(SETTLE_TIME).await;
+        for suspect in suspects {
+            if self.is_lost(&suspect).await? {
+                return self.report(revision).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the root had no key after this revision. After a compaction, the present state counts.
+    async fn was_empty(&self, revision: i64) -> Result<bool> {
+        let count_at = |revision| RangeRequest {
+            revision,
+            count_only: true,
+            ..request::get_prefix(self.prefix.clone())
+        };
+        let found = match self.kv.range(count_at(revision)).await {
+            Err(error) if error.is_compacted() => self.kv.range(count_at(0)).await?,
+            found => found?,
+        };
+        Ok(found.count == 0)
+    }
+
+    /// The key as it was before its deletion, unless it would have ended anyway. After a compaction, its
+    /// value is unknown, and is empty.
+    async fn suspect(&self, key: Bytes, deleted_at: i64) -> Result<Option<KeyValueView>> {
+        let is_revocation = Key::of(&key).kind == Kind::Revocation;
+        let before = match self.get(key.clone(), deleted_at - 1).await {
+            Err(error) if error.is_compacted() => Some(KeyValueView {
+                key,
+                ..KeyValueView::default()
+            }),
+            found => found?,
+        };
+        let Some(before) = before else {
+            return Ok(None);
+        };
+
+        // The revocations that a region mirrors have no lease, and the mirror deletes them.
+        let would_have_stayed = if is_revocation {
+            before.lease != 0 && self.has_time_left(before.lease).await?
+        } else {
+            before.lease == 0
+        };
+        Ok(would_have_stayed.then_some(before))
+    }
+
+    async fn has_time_left(&self, lease: i64) -> Result<bool> {
+        let request = LeaseTimeToLiveRequest {
+            id: lease,
+            keys: false,
+        };
+        Ok(self.kv.lease_time_to_live(request).await?.ttl > 0)
+    }
+
+    async fn is_lost(&self, before: &KeyValueView) -> Result<bool> {
+        let is_secret = Key::of(&before.key).kind == Kind::SharedSecret;
+        let present = self.get(before.key.clone(), 0).await?;
+        Ok(present.is_none_or(|present| is_secret && present.value != before.value))
+    }
+
+    async fn get(&self, key: Bytes, revision: i64) -> Result<Option<KeyValueView>> {
+        let request = RangeRequest {
+            revision,
+            ..request::get(key)
+        };
+        let found = self.kv.range(request).await?;
+        Ok(found.kvs.first().map(|pair| pair.view()))
+    }
+
+    async fn report(&self, revision: i64) -> Result<()> {
+        tracing::warn!(
+            revision,
+            prefix = self.prefix,
+            "somebody has deleted keys that Catena needs; `catena status` shows the repair"
+        );
+        let deletion = Deletion {
+            revision,
+            prefix: self.prefix.clone(),
+        };
+        self.records.put_deletion(&deletion).await
+    }
+}
