@@ -7,7 +7,9 @@ use anyhow::Result;
 use super::{
     init::{System, init},
     keys::{self, Owner},
-    machines, update,
+    machines,
+    replace_keys::replace_keys,
+    update,
 };
 use crate::{
     decide::lock_out::Action,
@@ -112,6 +114,17 @@ pub enum ClusterCommand {
         #[command(flatten)]
         options: Options,
     },
+    /// Replace the CA and all keys in the directory, for example when an administrator leaves
+    ///
+    /// This includes the key that signs tokens, and the key for backups. Only files change. The whole
+    /// cluster must be stopped while you install them, and keeps its data.
+    ReplaceKeys {
+        /// Proceed although members are running; they refuse your commands until they have their new folders
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        options: Options,
+    },
     /// Write manifests for Kubernetes: the store, services, disruption budgets and autoscalers
     Kubernetes(kubernetes::Options),
 }
@@ -167,6 +180,9 @@ fn run(command: &ClusterCommand, binary: Binary) -> Result<String> {
         } => {
             let hosts = parse_hosts(hosts)?;
             machines::move_to(&open(options)?, &hosts, *force, options.days)
+        }
+        ClusterCommand::ReplaceKeys { force, options } => {
+            replace_keys(open(options)?, *force, options.days)
         }
         ClusterCommand::Program { program, options } => {
             update::add_program(&open(options)?, program, options.days)

@@ -5,7 +5,6 @@
 
 use anyhow::{Context, Result, ensure};
 use catena_terminal::print_to_stderr;
-use catena_util::task::join_all;
 
 use super::instructions;
 use crate::{
@@ -172,17 +171,11 @@ pub(super) async fn move_to(
 
 /// A running machine is locked out as soon as a later command announces the lock-outs.
 async fn ensure_stopped(hosts: &[Host]) -> Result<()> {
-    let checks = hosts.iter().map(members::is_running);
-    let answers = join_all(checks).await;
-    let running = hosts
-        .iter()
-        .zip(answers)
-        .filter(|(_, is_running)| *is_running);
-    let running = Vec::from_iter(running.map(|(host, _)| host.to_string()));
+    let running = members::running(hosts).await;
     ensure!(
         running.is_empty(),
         "this would lock out machines that are serving: {}. Stop their members first, or add --force. \
-         To try a backup, see \"Trying a backup\" in docs/operations/backup.md",
+         To rehearse a restore, see \"A restore drill\" in docs/operations/secure-cluster.md",
         running.join(", ")
     );
     Ok(())

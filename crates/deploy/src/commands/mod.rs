@@ -5,6 +5,7 @@ mod init;
 mod instructions;
 mod keys;
 mod machines;
+mod replace_keys;
 mod update;
 
 pub use command::{ClusterCommand, main};

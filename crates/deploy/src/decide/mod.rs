@@ -10,3 +10,4 @@ pub(crate) mod plan;
 pub(crate) mod process;
 mod program;
 pub(crate) mod renewal;
+pub(crate) mod secrets;

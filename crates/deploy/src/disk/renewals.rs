@@ -46,6 +46,15 @@ pub(crate) fn lock_out(directory: &Directory, is_wanted: impl Fn(&Path) -> bool)
     Ok(key_ids.len())
 }
 
+/// Drops all that an earlier CA has signed.
+pub(crate) fn keep_only_lock_outs(directory: &Directory) -> Result<()> {
+    let mut renewals = Renewals::default();
+    for key_id in read(directory)?.locked_out() {
+        renewals.lock_out(key_id.clone());
+    }
+    save(&directory.admin(), &renewals)
+}
+
 pub(crate) fn is_locked_out(renewals: &Renewals, keyholder: &Keyholder) -> bool {
     read_certificate(keyholder).is_ok_and(|own| renewals.locked_out().contains(&own.key_id))
 }

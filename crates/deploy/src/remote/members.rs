@@ -86,6 +86,14 @@ pub(crate) async fn is_running(host: &Host) -> bool {
     matches!(connected.await, Ok(Ok(_)))
 }
 
+/// The names of the hosts whose members are running.
+pub(crate) async fn running(hosts: &[Host]) -> Vec<String> {
+    let answers = join_all(hosts.iter().map(is_running)).await;
+    let hosts = hosts.iter().zip(answers);
+    let running = hosts.filter(|(_, is_running)| *is_running);
+    running.map(|(host, _)| host.to_string()).collect()
+}
+
 /// A member has no name before its first start.
 fn has_started(member: &pb::Member) -> bool {
     !member.name.is_empty()
