@@ -123,7 +123,7 @@ async fn place_orders(site: &Site, machine: usize) -> Result<()> {
 }
 
 /// The ids of the confirmed orders.
-fn confirmed_orders(site: &Site) -> Result<Vec<String>> {
+pub(super) fn confirmed_orders(site: &Site) -> Result<Vec<String>> {
     let table = site.succeeds("catena ctl order ls --state confirmed")?;
     let ids = table
         .lines()

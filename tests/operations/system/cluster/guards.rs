@@ -159,15 +159,19 @@ async fn rights_are_limited(site: &Site) -> Result<()> {
     Ok(())
 }
 
-pub(super) async fn program_is_called_only_through_gateways(site: &Site) -> Result<()> {
+/// Runs the program of the manual.
+pub(super) async fn install_program(site: &Site) -> Result<()> {
     fs::create_dir(site.path("10.0.0.2/opt"))?;
     fs::write(
         site.path("10.0.0.2/opt/shop.py"),
         blocks("Your own programs")?[1],
     )?;
     site.succeeds("catena ctl grant shop --no-password --discover stock")?;
-    site.follow("Your own programs").await?;
+    site.follow("Your own programs").await
+}
 
+pub(super) async fn program_is_called_only_through_gateways(site: &Site) -> Result<()> {
+    install_program(site).await?;
     site.wait_for_text("catena etcdctl role get shop~default", "stock/")
         .await?;
     site.wait_for_text(

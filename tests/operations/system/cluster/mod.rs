@@ -2,6 +2,7 @@
 //!
 //! `tests/run system quiet_for_ten_minutes` and `upgrade_under_load` run only if they are named.
 
+mod administrators;
 mod audit;
 mod fault_runs;
 mod faults;
@@ -35,6 +36,9 @@ pub(crate) fn add(suite: &mut Suite) {
         run(Orders::Postgres, faults::survive)
     });
 
+    add("drill_and_departure_follow_the_manual", || {
+        run_without_cluster(Orders::Sqlite, administrators::check)
+    });
     add("own_site", || {
         // The packages cannot be installed from within the network.
         crate::console::install::script_command("own_site.js")?;

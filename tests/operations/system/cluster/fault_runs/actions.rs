@@ -5,7 +5,7 @@ use rand::seq::IndexedRandom;
 
 use super::{
     events::Action,
-    model::{Data, Host},
+    model::{Data, Host, ORDERS_HOST},
     run::Run,
 };
 use crate::cluster::site::CURL;
@@ -14,7 +14,7 @@ const STATE_DIR: &str = "/var/lib/catena-member";
 
 impl Run<'_> {
     /// The account or the client of this event.
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         format!("person{}", self.number)
     }
 
@@ -71,6 +71,12 @@ impl Run<'_> {
             }
             Action::RecoverAccounts => self.recover_accounts().await,
             Action::RecoverDocuments => self.recover_documents().await,
+            Action::DeleteAllAndUndo => self.delete_all_and_undo().await,
+            Action::DeleteAllAndRecover => self.delete_all_and_recover().await,
+            Action::DeleteRootAndUndo => self.delete_root_and_undo().await,
+            Action::MoveForADrill => self.move_for_a_drill(),
+            Action::ReplaceSecrets => self.retry("catena ctl auth replace-secrets").await,
+            Action::ReplaceKeys => self.replace_keys().await,
         }
     }
 
@@ -89,6 +95,16 @@ impl Run<'_> {
         self.model
             .audit_records
             .push(("member-replace", host.to_owned()));
+
+        if host == ORDERS_HOST {
+            let other = self.model.hosts.iter().find(|other| **other != host);
+            let other = other.context("no other machine")?;
+            self.command(&format!(
+                "scp root@{other}:{STATE_DIR}/backups/latest.tar.gz root@{host}:/var/tmp/backup.tar.gz \
+                 && ssh root@{host} 'cd /etc/catena-member && catena backup restore \
+                 /var/tmp/backup.tar.gz catena.toml --state-dir {STATE_DIR} --databases-only'"
+            ))?;
+        }
         self.systemctl(host, "start")
     }
 
@@ -107,7 +123,13 @@ impl Run<'_> {
         self.command(&format!(
             "ssh root@{host} 'rm -r {STATE_DIR}; mv {STATE_DIR}.old {STATE_DIR}'"
         ))?;
-        self.systemctl(host, "start")
+        self.systemctl(host, "start")?;
+
+        if host == ORDERS_HOST {
+            self.expect("old databases are named", Self::status_names_old_databases)
+                .await;
+        }
+        Ok(())
     }
 
     async fn add_machine(&mut self) -> Result<()> {
@@ -138,7 +160,7 @@ impl Run<'_> {
         self.log_in(name, name).await
     }
 
-    async fn log_in(&mut self, account: &str, token: &str) -> Result<()> {
+    pub(super) async fn log_in(&mut self, account: &str, token: &str) -> Result<()> {
         let host = self
             .model
             .hosts
@@ -176,7 +198,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn last_backup(&self) -> Result<(String, Data)> {
+    pub(super) fn last_backup(&self) -> Result<(String, Data)> {
         self.model.backups.last().cloned().context("no backup")
     }
 

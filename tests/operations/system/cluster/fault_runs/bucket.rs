@@ -25,7 +25,7 @@ const NAMESPACES: [&str; 3] = [
 ];
 
 #[derive(Clone)]
-pub(super) struct Bucket {
+pub(crate) struct Bucket {
     namespace: &'static str,
     /// All requests fail while this file exists.
     failure_switch: PathBuf,
@@ -42,7 +42,7 @@ struct Contents {
 }
 
 impl Bucket {
-    pub(super) fn new(seed: u64, failure_switch: PathBuf) -> Self {
+    pub(crate) fn new(seed: u64, failure_switch: PathBuf) -> Self {
         Self {
             namespace: NAMESPACES[seed as usize % NAMESPACES.len()],
             failure_switch,
@@ -50,7 +50,7 @@ impl Bucket {
         }
     }
 
-    pub(super) async fn serve(self, listener: TcpListener) -> anyhow::Result<()> {
+    pub(crate) async fn serve(self, listener: TcpListener) -> anyhow::Result<()> {
         let router = Router::new().fallback(answer).with_state(self);
         Ok(axum::serve(listener, router.layer(DefaultBodyLimit::disable())).await?)
     }

@@ -2,7 +2,7 @@
 
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 
-use super::model::{Host, Model};
+use super::model::{Host, Model, ORDERS_HOST};
 
 /// Certificates and tokens still work with this error of a clock.
 const SMALL_STEP_SECS: i64 = 20;
@@ -50,11 +50,17 @@ pub(super) enum Action {
     RestoreOldBackup,
     RecoverAccounts,
     RecoverDocuments,
+    DeleteAllAndUndo,
+    DeleteAllAndRecover,
+    DeleteRootAndUndo,
+    MoveForADrill,
+    ReplaceSecrets,
+    ReplaceKeys,
 }
 
 use Action::*;
 
-const ACTIONS: [Action; 14] = [
+const ACTIONS: [Action; 20] = [
     Kill,
     KillAll,
     WipeDisk,
@@ -69,6 +75,12 @@ const ACTIONS: [Action; 14] = [
     RestoreOldBackup,
     RecoverAccounts,
     RecoverDocuments,
+    DeleteAllAndUndo,
+    DeleteAllAndRecover,
+    DeleteRootAndUndo,
+    MoveForADrill,
+    ReplaceSecrets,
+    ReplaceKeys,
 ];
 
 impl Event {
@@ -78,7 +90,7 @@ impl Event {
 
         let mut actions = ACTIONS.to_vec();
         actions.retain(|&action| {
-            action.is_possible(model) && fault.is_none_or(|fault| fault.permits(action))
+            action.is_possible(model, host) && fault.is_none_or(|fault| fault.permits(action))
         });
         let has_action = fault.is_none() || random.random_bool(0.7);
         let action = actions.choose(random).copied().filter(|_| has_action);
@@ -133,11 +145,11 @@ impl Fault {
 }
 
 impl Action {
-    fn is_possible(self, model: &Model) -> bool {
+    fn is_possible(self, model: &Model, host: Host) -> bool {
         match self {
             WipeDisk | PutBackDisk => model.can_lose_a_machine(),
             AddMachine => model.hosts.len() < 4 && !model.unused_hosts.is_empty(),
-            RemoveMachine => model.hosts.len() > 1,
+            RemoveMachine => host != ORDERS_HOST,
             _ => true,
         }
     }

@@ -1,4 +1,5 @@
-//! Fault runs of the whole system: a secure cluster under light load meets random events.
+//! Fault runs of the whole system: a secure cluster with orders in SQLite and a team's program meets
+//! random events under light load.
 //!
 //! An [event](events) is an action, a fault, or an action during a fault. After each event, the
 //! fault is over, and all [promises] must hold for the [model]. A failed run prints its commands.
@@ -7,11 +8,14 @@
 //! tests/run system fault_run                                            one short run
 //! CATENA_FAULT_SEEDS=1-40 tests/run system fault_run --test-threads 3   40 runs of 15 events
 //! ```
+//!
+//! `CATENA_FAULT_EVENTS` sets another number of events.
 
 mod actions;
 mod bucket;
 mod events;
 mod faults;
+mod mistakes;
 mod model;
 mod promises;
 mod run;
@@ -20,6 +24,7 @@ use std::env;
 
 use framework::Suite;
 
+pub(super) use self::bucket::Bucket;
 use self::run::Run;
 use super::{run_without_cluster, site::Orders};
 
@@ -33,6 +38,9 @@ pub(super) fn add(suite: &mut Suite) {
         Err(_) => (vec![SHORT_SEED], SHORT_EVENTS),
     };
 
+    let events = env::var("CATENA_FAULT_EVENTS")
+        .map_or(events, |text| text.parse().expect("a number of events"));
+
     for seed in seeds {
         suite.add(format!("cluster::fault_run::seed_{seed}"), move || {
             fault_run(seed, events)
@@ -40,7 +48,7 @@ pub(super) fn add(suite: &mut Suite) {
     }
 }
 
-/// Y1 to Y6.
+/// Y1 to Y9.
 fn fault_run(seed: u64, events: usize) -> anyhow::Result<()> {
     framework::programs::faketime_library()?;
     run_without_cluster(Orders::Sqlite, async move |site| {

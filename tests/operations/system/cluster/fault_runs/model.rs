@@ -3,6 +3,9 @@
 /// The address of a machine, as in the manual.
 pub(super) type Host = &'static str;
 
+/// The machine with the SQLite files of the order chain. It is never removed.
+pub(super) const ORDERS_HOST: Host = "10.0.0.3";
+
 pub(super) struct Model {
     pub(super) hosts: Vec<Host>,
     pub(super) unused_hosts: Vec<Host>,
@@ -10,6 +13,8 @@ pub(super) struct Model {
     /// The files that `catena backup` has saved, each with the data of that time.
     pub(super) backups: Vec<(String, Data)>,
     pub(super) restores: u32,
+    /// The orders that were placed before the first backup.
+    pub(super) orders: Vec<String>,
     /// The clients whose keys are locked out. No restore changes them.
     pub(super) locked_out: Vec<String>,
     /// The action and the target of each audit record that the last event must have left.
@@ -42,6 +47,7 @@ impl Model {
             data: Data::default(),
             backups: Vec::new(),
             restores: 0,
+            orders: Vec::new(),
             locked_out: Vec::new(),
             audit_records: Vec::new(),
             may_lack_audit_records: false,

@@ -1,10 +1,10 @@
-//! The promises Y1 to Y6 of RELIABILITY.md, as checks of the cluster against its model.
+//! The promises Y1 to Y9 of RELIABILITY.md, as checks of the cluster against its model.
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use super::run::{BACKUP_INTERVAL, BACKUPS_KEPT, Run};
-use crate::cluster::site::CURL;
+use super::run::{BACKUP_INTERVAL, BACKUPS_KEPT, PROGRAM_HOST, Run};
+use crate::cluster::{faults::confirmed_orders, guards::WITH_TOKEN, site::CURL};
 
 /// A line of `catena status`.
 #[derive(Debug, Deserialize)]
@@ -32,6 +32,11 @@ impl Run<'_> {
         )
         .await;
         self.expect("status passes", Self::status_passes).await;
+        self.expect("the program serves", Self::program_serves)
+            .await;
+        self.expect("no order is lost", Self::orders_exist).await;
+        self.expect("backups are complete", Self::new_backup_has_the_orders)
+            .await;
         self.require("the history stays", Self::history_is_long_enough);
         self.require("no write is lost", Self::acknowledged_writes_exist);
 
@@ -46,11 +51,12 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// This needs valid certificates. As systemd does, it first starts members that have stopped.
+    /// This needs valid certificates. As systemd does, it first starts units that have stopped.
     fn all_machines_serve(&self) -> Result<()> {
         let hosts = self.model.hosts.join(" ");
         let command = format!(
             "for host in {hosts}; do ssh root@$host systemctl start catena-member; done
+             ssh root@{PROGRAM_HOST} systemctl start catena-shop
              for host in {hosts}; do {CURL} https://$host:8080/readyz; done
              catena etcdctl endpoint health; catena etcdctl put /event/{}/ x",
             self.number
@@ -69,6 +75,39 @@ impl Run<'_> {
             self.number
         );
         self.site.succeeds(&command).map(drop)
+    }
+
+    fn program_serves(&self) -> Result<()> {
+        let host = self.model.hosts[0];
+        let call = format!("{CURL} {WITH_TOKEN} https://{host}:8080/shop");
+        self.site.prints(&call, "open").map(drop)
+    }
+
+    fn orders_exist(&self) -> Result<()> {
+        let found = confirmed_orders(self.site)?;
+        let expected = &self.model.orders;
+        ensure!(
+            expected.iter().all(|id| found.contains(id)),
+            "{found:?}, not {expected:?}"
+        );
+        Ok(())
+    }
+
+    fn new_backup_has_the_orders(&self) -> Result<()> {
+        let host = self.model.hosts[0];
+        let command =
+            format!("catena backup verify {host}/var/lib/catena-member/backups/latest.tar.gz");
+        self.site.prints(&command, "orders.db").map(drop)
+    }
+
+    pub(super) fn status_names_the_undo(&self) -> Result<()> {
+        let command = "catena status | grep \"recover --undo $(cat mistake)\"";
+        self.site.succeeds(command).map(drop)
+    }
+
+    pub(super) fn status_names_old_databases(&self) -> Result<()> {
+        let command = "catena status | grep 'SQLite databases: .*catena-order'";
+        self.site.succeeds(command).map(drop)
     }
 
     fn history_is_long_enough(&self) -> Result<()> {

@@ -13,9 +13,12 @@ use tokio::{net::TcpListener, time::sleep};
 use super::{
     bucket::Bucket,
     events::Event,
-    model::{Host, Model},
+    model::{Host, Model, ORDERS_HOST},
 };
-use crate::{cluster::site::Site, network::CLIENT};
+use crate::{
+    cluster::{faults::confirmed_orders, guards::install_program, site::Site},
+    network::CLIENT,
+};
 
 pub(super) const BACKUP_INTERVAL: Duration = Duration::from_secs(8);
 pub(super) const BACKUPS_KEPT: u32 = 6;
@@ -23,6 +26,9 @@ pub(super) const BACKUPS_KEPT: u32 = 6;
 /// How long the cluster may take to keep a promise again. It is below half of the certificates'
 /// lifetime, so that waiting does not make them expire.
 const PATIENCE: Duration = Duration::from_secs(150);
+
+/// Where the manual runs the team's program.
+pub(super) const PROGRAM_HOST: Host = "10.0.0.2";
 
 const BUCKET_PORT: u16 = 8333;
 
@@ -127,7 +133,7 @@ impl<'a> Run<'a> {
         })?;
 
         self.command(&format!(
-            "catena cluster init --hosts {} --certificate-lifetime 6m \
+            "catena cluster init --hosts {} --orders-on {ORDERS_HOST} --certificate-lifetime 6m \
              --webhook https://chat.example/hook \
              --backup-bucket 's3://key:secret@backups/shop?endpoint=http://{CLIENT}:{BUCKET_PORT}'",
             self.model.hosts.join(",")
@@ -155,11 +161,23 @@ impl<'a> Run<'a> {
             "echo 'collector: {objectives: [latency: 10s]}' | \
              catena ctl config put collector objectives.yaml -",
         )?;
+        install_program(self.site).await?;
+        self.place_orders().await?;
         self.command(LOAD)?;
         self.publish_version()?;
         self.create_account("keeper").await?;
         self.model.data.working_tokens.push("keeper".to_owned());
         self.save_backup().await
+    }
+
+    async fn place_orders(&mut self) -> Result<()> {
+        self.retry(&format!(
+            "catena demo --gateway https://{ORDERS_HOST}:8080 --orders 2 \
+             --token $(catena ctl auth token demo --scope admin) | grep CONFIRMED"
+        ))
+        .await?;
+        self.model.orders = confirmed_orders(self.site)?;
+        Ok(())
     }
 
     /// Gives a machine a disk and a clock of its own, and starts it.
