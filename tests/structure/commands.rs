@@ -10,12 +10,11 @@ use crate::{manifests::manifests, root, sources::files};
 #[test]
 fn suites_that_cargo_test_leaves_out_are_in_the_script() {
     let script = fs::read_to_string(root().join("tests/run")).unwrap();
-    let list = script
+    let groups = script
         .lines()
-        .find_map(|line| line.strip_prefix("suites=("))
-        .unwrap();
-    let listed: Vec<_> = list
-        .split([' ', ')'])
+        .filter_map(|line| line.split_once("_group=("));
+    let listed: Vec<_> = groups
+        .flat_map(|(_, suites)| suites.split([' ', ')']))
         .chain(["kubernetes", "programs", "registrations"])
         .collect();
 
