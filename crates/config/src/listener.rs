@@ -34,6 +34,9 @@ const ERROR_CHARS_MAX: usize = 2000;
 /// Pauses between attempts to get a lease.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
+/// The pause before a failed watch of the record starts again.
+const WATCH_RETRY_PAUSE: Duration = Duration::from_secs(5);
+
 /// Time limit for deleting the record at shutdown.
 pub(crate) const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -166,9 +169,15 @@ impl ListenerReporter {
             }
 
             let changed_or_retry = async {
-                match written {
-                    Some(_) => status.changed().await.is_ok(),
-                    None => true,
+                if written.is_none() {
+                    return true;
+                }
+                tokio::select! {
+                    changed = status.changed() => changed.is_ok(),
+                    () = self.deleted() => {
+                        written = None;
+                        true
+                    }
                 }
             };
 
@@ -186,6 +195,21 @@ impl ListenerReporter {
                 () = self.closing.cancelled() => return true,
             }
         }
+    }
+
+    /// Completes when the record is missing. The health checks would take a gateway without one for lost.
+    async fn deleted(&self) {
+        while self.watch_until_deleted().await.is_err() {
+            sleep(WATCH_RETRY_PAUSE).await;
+        }
+    }
+
+    async fn watch_until_deleted(&self) -> Result<(), catena_client::Error> {
+        let mut watcher = self.kv.watch(request::watch(self.key.clone())).await?;
+        while self.kv.range(request::get(self.key.clone())).await?.count > 0 {
+            watcher.next().await?;
+        }
+        Ok(())
     }
 
     async fn write(

@@ -1,7 +1,7 @@
 //! The command `replace-keys`. It changes only files, and can be repeated after a failure.
 
 use anyhow::{Context, Result, ensure};
-use catena_tls::issue::KeyPair;
+use catena_app::auth::AuthSettings;
 
 use super::instructions;
 use crate::{
@@ -49,7 +49,7 @@ pub(super) async fn replace_keys(
     let signing_key = replace_signing_key(&directory)?;
     let (description, backup_key) = replace_backup_key(&directory, description)?;
 
-    let plan = folders::plan(&directory, description, token)?;
+    let plan = folders::checked_plan(&directory, description, token)?;
     folders::write(&directory, &plan, days)?;
 
     let clients = directory.path.join(CLIENTS);
@@ -90,8 +90,8 @@ fn replace_signing_key(directory: &Directory) -> Result<Outcome> {
     let path = directory.admin().join(AUTH_FILE);
     let old =
         catena_text::read_file(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let key = KeyPair::generate()?.serialize_pem();
-    let Some(new) = secrets::with_signing_key(&old, &key) else {
+    let template = AuthSettings::template("catena").map_err(anyhow::Error::msg)?;
+    let Some(new) = secrets::with_signing_key(&old, &template) else {
         return Ok(
             "NOT replaced: the key that signs tokens, because admin/auth.yaml has other keys than \
              `init` writes. Replace them by hand, and run `catena cluster update`",

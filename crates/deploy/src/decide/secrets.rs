@@ -50,10 +50,11 @@ fn only_signing_key(auth_file: &str) -> Option<String> {
     }
 }
 
-/// The settings of tokens with another signing key, which has the PEM format. `None` if their keys are
-/// not as `init` writes them.
-pub(crate) fn with_signing_key(auth_file: &str, key: &str) -> Option<String> {
+/// The settings of tokens with the signing key of `new_file`. `None` if their keys are not as `init`
+/// writes them.
+pub(crate) fn with_signing_key(auth_file: &str, new_file: &str) -> Option<String> {
     let old_key = only_signing_key(auth_file)?;
+    let new_key = only_signing_key(new_file)?;
     let mut lines = Vec::from_iter(auth_file.lines().map(str::to_owned));
     let first = lines
         .iter()
@@ -63,7 +64,7 @@ pub(crate) fn with_signing_key(auth_file: &str, key: &str) -> Option<String> {
         .rposition(|line| line.contains(PRIVATE_KEY_LABEL))?;
 
     let indent = " ".repeat(lines[first].len() - lines[first].trim_start().len());
-    let new_lines = key.lines().map(|line| format!("{indent}{line}"));
+    let new_lines = new_key.lines().map(|line| format!("{indent}{line}"));
     let old_lines = Vec::from_iter(lines.splice(first..=last, new_lines));
     let text = lines.join("\n") + "\n";
 
@@ -97,15 +98,14 @@ mod tests {
 
     use super::*;
 
-    const NEW_KEY: &str = "-----BEGIN PRIVATE KEY-----\nnew\n-----END PRIVATE KEY-----\n";
-
     #[test]
     fn only_the_signing_key_changes() {
         let rule = "  access: [{ path: /admin, scopes: [admin] }]\n";
         let old = AuthSettings::template("catena").unwrap() + rule;
         for old in [old.clone(), old.replace('\n', "\r\n")] {
-            let new = with_signing_key(&old, NEW_KEY).unwrap();
-            assert_eq!(only_signing_key(&new).unwrap(), NEW_KEY);
+            let other = AuthSettings::template("catena").unwrap();
+            let new = with_signing_key(&old, &other).unwrap();
+            assert_eq!(only_signing_key(&new), only_signing_key(&other));
 
             let has_no_key = |line: &&str| !line.starts_with("            ");
             assert!(
@@ -126,7 +126,7 @@ mod tests {
             template.clone() + "  access: []\n# -----END PRIVATE KEY-----\n",
             "auth: { issuers: [{ keys: [{ algorithm: ES256, key: '${KEY}' }] }] }".to_owned(),
         ] {
-            assert_eq!(with_signing_key(&old, NEW_KEY), None, "{old}");
+            assert_eq!(with_signing_key(&old, &template), None, "{old}");
         }
     }
 

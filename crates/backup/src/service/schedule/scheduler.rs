@@ -165,13 +165,17 @@ impl Scheduler {
 
     async fn round(&mut self, lease: i64) -> Result<()> {
         let databases = self.saver.databases().await?;
+        let mut reports = self.records.read().await?;
+        if !reports.instances.contains_key(&self.own.id()) {
+            // Somebody may have deleted the record.
+            self.published = None;
+        }
         let published = self.publish(&databases, lease).await;
         let Some(policy) = self.policy else {
             return published;
         };
 
         // A full store still lists the files that this instance has deleted.
-        let mut reports = self.records.read().await?;
         reports.instances.insert(self.own.id(), self.own.clone());
         self.note_name(reports.files().max().map_or("", String::as_str));
         self.note_name(reports.last_file());
