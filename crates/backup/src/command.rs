@@ -177,7 +177,7 @@ pub async fn upload(options: &UploadOptions, modules: &[&'static dyn Module]) ->
         destination.policy.interval = Duration::from_millis(interval_ms.unsigned_abs());
 
         let newest = destination.newest_file(&app).await?;
-        let file = next_name([&newest], manifest.created_ms, manifest.missing.is_empty());
+        let file = next_name([&newest], manifest.created_ms, manifest.is_complete());
         let name = destination.store(&app, &path, &file, work.path()).await?;
         Ok(report(Path::new(&format!("{IN_BUCKET}{name}")), &manifest))
     })
@@ -263,15 +263,12 @@ async fn save_in(
         modules,
         configured: &[],
         fetched: &[],
+        keys_deleted_at: None,
         make_room: &|_| Ok(()),
     };
     let (manifest, path) = sources.save(work).await?;
 
-    record_backup(
-        app,
-        &file_name(manifest.created_ms, manifest.missing.is_empty()),
-    )
-    .await;
+    record_backup(app, &file_name(manifest.created_ms, manifest.is_complete())).await;
     Ok((manifest, path))
 }
 
@@ -291,7 +288,7 @@ async fn record_backup(app: &App, name: &str) {
 fn unused_name(dir: &Path, manifest: &Manifest) -> PathBuf {
     let mut time_ms = manifest.created_ms;
     loop {
-        let path = dir.join(file_name(time_ms, manifest.missing.is_empty()));
+        let path = dir.join(file_name(time_ms, manifest.is_complete()));
         if !path.exists() {
             return path;
         }
@@ -391,7 +388,7 @@ pub(crate) async fn unpack_and_check(
 }
 
 fn report(path: &Path, manifest: &Manifest) -> ExitCode {
-    let verdict = if manifest.missing.is_empty() {
+    let verdict = if manifest.is_complete() {
         "verified"
     } else {
         "incomplete"
@@ -405,10 +402,12 @@ fn report(path: &Path, manifest: &Manifest) -> ExitCode {
         return ExitCode::SUCCESS;
     };
 
-    print_to_stderr(format_args!(
-        "catena: INCOMPLETE: {lack}: their machine must run, with a service `backup` whose \
-         settings name the files in use"
-    ));
+    let advice = if manifest.missing.is_empty() {
+        "see the check `keys` of `catena status`"
+    } else {
+        "their machine must run, with a service `backup` whose settings name the files in use"
+    };
+    print_to_stderr(format_args!("catena: INCOMPLETE: {lack}: {advice}"));
     ExitCode::FAILURE
 }
 

@@ -78,6 +78,8 @@ pub(crate) struct Sources<'a> {
     pub(crate) configured: &'a [Configured],
     /// The names of the databases that other machines have copied into the folder.
     pub(crate) fetched: &'a [String],
+    /// As in the [`Manifest`].
+    pub(crate) keys_deleted_at: Option<i64>,
     /// Fails unless the disk has room for so many more bytes.
     pub(crate) make_room: &'a (dyn Fn(u64) -> Result<()> + Sync),
 }
@@ -88,6 +90,7 @@ impl Sources<'_> {
         let mut manifest = Manifest {
             format: FORMAT,
             created_ms: now_ms(),
+            keys_deleted_at: self.keys_deleted_at,
             not_covered: self.databases.not_covered.clone(),
             ..Manifest::default()
         };

@@ -18,7 +18,7 @@ use catena_client::{
     pb::TxnRequest,
     request::{self, Operation},
 };
-use catena_key_roots::shared_secrets;
+use catena_key_roots::{backup_secret, shared_secrets};
 use catena_member_cli::server::shell_quoted;
 use catena_registry::config::Format;
 use catena_telemetry::log::timestamp;
@@ -324,33 +324,56 @@ async fn revoke_subjects(tokens: &ProgramTokens, subjects: &[String]) -> Result<
     Ok(())
 }
 
-/// Leaves a missing secret missing, because its service creates it.
 async fn replace_secrets(kv: &dyn Kv, namespace: &str) -> Result<()> {
+    keep_folder_in_bucket(kv, namespace)
+        .await
+        .context("cannot replace the secrets")?;
+
     let mut replaced = 0;
     for key in shared_secrets(namespace) {
-        let secret = format!("{:032x}", rand::random::<u128>());
-        let replace = TxnRequest {
+        let put_random = || request::put(key.clone(), format!("{:032x}", rand::random::<u128>()));
+        // A missing secret may have been deleted by mistake. An undo of that deletion would bring the
+        // old value back, unless the key was both created and replaced since.
+        let create = TxnRequest {
             compare: vec![request::absent(key.clone())],
-            success: Vec::new(),
-            failure: vec![request::put(key.clone(), secret).op()],
+            success: vec![put_random().op()],
+            failure: Vec::new(),
         };
-        let response = kv.txn(replace).await;
-        if !response
-            .with_context(|| format!("cannot replace {key}"))?
-            .succeeded
-        {
+        let failed = || format!("cannot replace {key}");
+        let was_missing = kv.txn(create).await.with_context(failed)?.succeeded;
+        kv.put(put_random()).await.with_context(failed)?;
+
+        if was_missing {
+            crate::print(&format!("{key}: created"));
+        } else {
             crate::print(&format!("{key}: replaced"));
             replaced += 1;
         }
     }
 
     if replaced == 0 {
-        crate::print(&format!("the namespace {namespace} has no shared secret"));
+        crate::print(&format!(
+            "the namespace {namespace} had no shared secret: check --namespace"
+        ));
     } else {
         crate::print(
             "Catena's processes follow by themselves. If other programs send traces with the \
              collector's key, give them the new one: `catena ctl trace key` prints it",
         );
+    }
+    Ok(())
+}
+
+/// The name of the folder for backups is derived from the first value of the backup service's secret.
+async fn keep_folder_in_bucket(kv: &dyn Kv, namespace: &str) -> Result<()> {
+    let [secret, first_value] = backup_secret(namespace);
+    if let Some(found) = kv.range(request::get(secret)).await?.kvs.pop() {
+        let remember = TxnRequest {
+            compare: vec![request::absent(first_value.clone())],
+            success: vec![request::put(first_value, found.value()).op()],
+            failure: Vec::new(),
+        };
+        kv.txn(remember).await?;
     }
     Ok(())
 }

@@ -11,6 +11,10 @@
 pub enum Kind {
     /// Any earlier value is valid.
     Data,
+    /// It only describes a token, so it can return although it has a lease.
+    TokenRecord,
+    /// Its version is the last id that was given out, and must never fall.
+    Counter,
     /// A change must also revoke the account's tokens.
     Account,
     /// A change must be validated, and gets a new version.
@@ -108,6 +112,7 @@ pub const ROOTS: [Root; 31] = [
         .with(&[
             ("accounts/", Kind::Account),
             ("revoked/", Kind::Revocation),
+            ("tokens/", Kind::TokenRecord),
             ("visitor-key", Kind::SharedSecret),
         ]),
     root("/certificates/v1/", Kind::State)
@@ -145,7 +150,9 @@ pub const ROOTS: [Root; 31] = [
     root("/chat/v1/", Kind::Data)
         .written_by(&["chat"])
         .routine(),
-    root("/users/v1/", Kind::Data).written_by(&["user"]),
+    root("/users/v1/", Kind::Data)
+        .with(&[("last-id", Kind::Counter)])
+        .written_by(&["user"]),
     // The first caller of the order service creates the secret, and that can be the console.
     root("/order-chain/v1/", Kind::Data)
         .written_by(&["order", "inventory", "payment", "notification", "console"])
@@ -158,7 +165,7 @@ pub const ROOTS: [Root; 31] = [
     root("/backup/v1/", Kind::State)
         .written_by(&["backup"])
         .secret()
-        .with(&[("key", Kind::SharedSecret)]),
+        .with(&[("key", Kind::SharedSecret), ("first-key", Kind::Data)]),
     root("/observe/v1/", Kind::State)
         .written_by(&["collector"])
         .secret()
@@ -301,6 +308,17 @@ pub fn shared_secrets(namespace: &str) -> Vec<String> {
         keys.extend(parts.map(|(name, _)| root.prefix_in(namespace) + name));
     }
     keys
+}
+
+/// The keys of the backup service's secret, and of the value that it had before its first replacement.
+/// The name of the store's folder in a bucket is derived from that first value.
+pub fn backup_secret(namespace: &str) -> [String; 2] {
+    ["key", "first-key"].map(|name| format!("/backup/v1/{namespace}/{name}"))
+}
+
+/// The start of the keys `REVISION/ROOT`, in which the backup service reports that a root was deleted.
+pub fn deletion_reports(namespace: &str) -> String {
+    format!("/observe/v1/{namespace}/backups/deletions/")
 }
 
 #[cfg(test)]

@@ -116,6 +116,22 @@ fn each_deleted_root_is_written_again_or_reported() {
 
     wait_until("the services have written their keys again", is_running);
     wait_until("the status passes", || status().status.success());
+
+    // Unlike `ctl config rm`, this leaves the description of the only document.
+    run("etcdctl del /config/v1/default/filler-1");
+    run("etcdctl del /config/v1/default/filler-2");
+    fs::write(dir.path().join("a.yaml"), "name: one").unwrap();
+    run("ctl config put shop a.yaml a.yaml");
+    let mistake = revision(&run("etcdctl del /config/ --prefix -w json"));
+    wait_until("the status fails", || !status().status.success());
+    let incomplete = output(&mut command(&member, dir.path(), "backup lacking.tar.gz"));
+    assert!(
+        stderr(&incomplete).contains(&format!("revision {mistake}")),
+        "{incomplete:?}"
+    );
+    run(&format!("backup recover --undo {mistake} --apply"));
+
+    assert!(status().status.success());
     assert_eq!(values("/backup/v1/default/key"), secret);
     assert!(run("backup second.tar.gz").contains("users.db"));
 }
@@ -165,7 +181,9 @@ fn backups_outlast_a_compaction_and_their_secret_can_be_replaced() {
     run("backup first.tar.gz");
     let secret = run("etcdctl get /backup/v1/default/key --print-value-only");
     wait_for_download_status(&address, secret.trim(), 404);
+    let mistake = revision(&run("etcdctl del /backup/ --prefix -w json"));
     run("ctl auth replace-secrets");
+    run(&format!("backup recover --undo {mistake} --apply"));
     wait_for_download_status(&address, secret.trim(), 403);
 
     let second = output(&mut command(&member, dir.path(), "backup second.tar.gz"));
@@ -173,6 +191,48 @@ fn backups_outlast_a_compaction_and_their_secret_can_be_replaced() {
         second.status.success() && !stderr(&second).contains("cannot"),
         "{second:?}"
     );
+}
+
+#[test]
+fn counter_and_overwritten_secret_get_their_earlier_state() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let _member = member.start(&[]);
+    let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
+    let undo = |json: String| {
+        run(&format!(
+            "backup recover --undo {} --apply",
+            revision(&json)
+        ))
+    };
+
+    let counter = "/users/v1/default/last-id";
+    for _ in 0..3 {
+        run(&format!("etcdctl put {counter} x"));
+    }
+    let deletion = run("etcdctl del /users/ --prefix -w json");
+    run(&format!("etcdctl put {counter} x"));
+    undo(deletion);
+    assert!(run(&format!("etcdctl get {counter} -w json")).contains(r#""version":3"#));
+
+    run("ctl auth replace-secrets");
+    let secret = run("etcdctl get /backup/v1/default/key");
+    undo(run("etcdctl put /backup/v1/default/key oops -w json"));
+    assert_eq!(run("etcdctl get /backup/v1/default/key"), secret);
+}
+
+#[test]
+fn keys_are_recovered_from_a_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let _member = member.start(&[]);
+    let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
+    run("etcdctl put /shop/price 10");
+    run("etcdctl snapshot save monday.db");
+    run("etcdctl del /shop/price");
+
+    run("backup recover monday.db --prefix /shop/ --apply");
+    assert_eq!(run("etcdctl get /shop/price --print-value-only"), "10\n");
 }
 
 /// Asks for a file that does not exist, until the response has this status.

@@ -92,10 +92,11 @@ impl SharedKey {
 
     /// Fails unless the value of a request's header is the key.
     pub fn check_value<'a>(&'a self, given: Option<&'a [u8]>) -> BoxFuture<'a, Result<()>> {
-        // The time of this comparison reveals nothing about the key.
+        // The time of this comparison reveals nothing about the key. An emptied key lets nobody in.
         let matches = move |key: Option<Bytes>| {
             let hash = |text: &[u8]| digest(&SHA256, text);
-            key.zip(given)
+            key.filter(|key| !key.is_empty())
+                .zip(given)
                 .is_some_and(|(key, given)| hash(&key).as_ref() == hash(given).as_ref())
         };
         Box::pin(async move {

@@ -26,6 +26,9 @@ pub(crate) struct Manifest {
     pub(crate) shared: BTreeMap<String, String>,
     /// The built-in services whose SQLite databases could not be saved.
     pub(crate) missing: Vec<String>,
+    /// A revision that has deleted keys that Catena needs, and that was not undone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) keys_deleted_at: Option<i64>,
     /// The data that needs another kind of backup, in words.
     pub(crate) not_covered: Vec<String>,
 }
@@ -87,9 +90,19 @@ impl Manifest {
 
     /// What an incomplete backup lacks.
     pub(crate) fn lack(&self) -> Option<String> {
-        let services = printable(&self.missing.join(", ")).into_owned();
-        (!services.is_empty())
-            .then(|| format!("the backup lacks the SQLite databases of {services}"))
+        let mut parts = Vec::new();
+        if let Some(revision) = self.keys_deleted_at {
+            parts.push(format!("the keys that revision {revision} has deleted"));
+        }
+        if !self.missing.is_empty() {
+            let services = self.missing.join(", ");
+            parts.push(format!("the SQLite databases of {}", printable(&services)));
+        }
+        (!parts.is_empty()).then(|| format!("the backup lacks {}", parts.join(", and ")))
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.missing.is_empty() && self.keys_deleted_at.is_none()
     }
 }
 

@@ -8,6 +8,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use catena_app::App;
 use catena_client::request;
+use catena_key_roots::backup_secret;
 use catena_util::hex;
 use ring::digest::{SHA256, digest};
 
@@ -66,7 +67,8 @@ enum SelectError {
 /// The backup with this name, which can be [`LATEST`].
 fn select<'a>(objects: &'a [Object], name: &str) -> Result<&'a Object, SelectError> {
     let found = if name == LATEST {
-        let stores = BTreeSet::from_iter(objects.iter().map(|object| &object.store));
+        let complete = objects.iter().filter(|object| is_complete(&object.file));
+        let stores = BTreeSet::from_iter(complete.map(|object| &object.store));
         if stores.len() > 1 {
             return Err(SelectError::SeveralStores(stores.len()));
         }
@@ -218,9 +220,16 @@ impl Destination {
     }
 }
 
+/// An empty store can have the same cluster id, but not the same secret. Its first value counts, so
+/// that a replacement keeps the folder.
 async fn store_id(app: &App) -> Result<String> {
-    let secret = service::key(app).value().await?;
-    let response = app.kv().range(request::get("\0")).await?;
+    let present_secret = service::key(app).value().await?;
+    let [_, first_value] = backup_secret(app.namespace());
+    let response = app.kv().range(request::get(first_value)).await?;
+    let secret = response
+        .kvs
+        .first()
+        .map_or(present_secret, |pair| pair.value());
     let cluster_id = response.header.unwrap_or_default().cluster_id;
 
     let hash = digest(&SHA256, &[&secret[..], &cluster_id.to_be_bytes()].concat());

@@ -14,6 +14,7 @@ use catena_client::{
 use catena_data::DatabaseKeys;
 use catena_key_roots::{Key, Kind};
 use catena_terminal::{print, print_to_stderr};
+use catena_util::task::try_join_all;
 
 use super::{
     command::{NOT_APPLIED, Recovery},
@@ -37,6 +38,8 @@ pub(super) enum Action {
     Skip(&'static str),
 }
 
+pub(super) const WRITTEN_SINCE: Action = Action::Keep("it was written since");
+
 impl Action {
     /// How a key gets its earlier state back, if that is always safe for its kind.
     pub(super) fn to_restore(kind: Kind, was_present: bool, is_present: bool) -> Self {
@@ -55,9 +58,15 @@ impl Action {
                 Self::Skip("it describes the running system")
             }
             (Kind::Document, false, _) => Self::Skip("`catena ctl config rm` deletes a document"),
-            (Kind::Data | Kind::Account, false, _) => Self::Delete,
-            (Kind::Data | Kind::Account | Kind::Document, true, false) => Self::Create,
-            (Kind::Data | Kind::Account | Kind::Document, true, true) => Self::Replace,
+            (Kind::Counter, false, _) => Self::Skip("an id must not be given out twice"),
+            (Kind::Counter, true, _) => Self::Replace,
+            (Kind::Data | Kind::TokenRecord | Kind::Account, false, _) => Self::Delete,
+            (Kind::Data | Kind::TokenRecord | Kind::Account | Kind::Document, true, false) => {
+                Self::Create
+            }
+            (Kind::Data | Kind::TokenRecord | Kind::Account | Kind::Document, true, true) => {
+                Self::Replace
+            }
         }
     }
 
@@ -76,6 +85,11 @@ pub(super) struct Change {
 }
 
 impl Change {
+    /// The earlier version of the key.
+    fn version(&self) -> i64 {
+        self.earlier.as_ref().map_or(0, |pair| pair.version)
+    }
+
     fn restores(&self, kind: Kind) -> bool {
         self.earlier.is_some() && kind_of(&self.key) == kind
     }
@@ -101,12 +115,27 @@ pub(super) async fn show_and_apply(
     for change in &changes {
         print(&describe(change));
     }
+    if changes.iter().any(|change| change.action == WRITTEN_SINCE) {
+        print_to_stderr(
+            "to undo a later write too, such as an earlier undo, add its revision to --undo: it is \
+             the mod_revision in `catena etcdctl get KEY -w json`",
+        );
+    }
     changes.retain(|change| change.action.writes());
 
     if changes.iter().any(|change| change.restores(Kind::Account)) {
         print_to_stderr(
             "warning: accounts get their earlier passwords and scopes, so access that you have \
              ended since can return; their tokens stay revoked",
+        );
+    }
+    if changes
+        .iter()
+        .any(|change| change.restores(Kind::SharedSecret))
+    {
+        print_to_stderr(
+            "warning: shared secrets get their earlier values; if somebody must not know these, run \
+             `catena ctl auth replace-secrets` afterwards",
         );
     }
     if changes.iter().any(|change| change.restores(Kind::Grant)) {
@@ -145,7 +174,7 @@ pub(super) async fn show_and_apply(
     Ok(())
 }
 
-/// Skips the keys whose lease has ended, and the identities of databases that have a successor.
+/// Skips the keys whose lease has ended, and the counters and identities of databases that have a successor.
 async fn skip_outdated(store: &dyn Kv, changes: &mut [Change]) -> Result<()> {
     let mut is_alive = BTreeMap::from([(0, true)]);
     for change in changes.iter_mut().filter(|change| change.action.writes()) {
@@ -159,7 +188,10 @@ async fn skip_outdated(store: &dyn Kv, changes: &mut [Change]) -> Result<()> {
             is_alive.extend([(lease, has_time_left)]);
         }
 
-        if !is_alive[&lease] {
+        if change.restores(Kind::Counter) && version(store, &change.key).await? >= change.version()
+        {
+            change.action = Action::Keep("it has counted further since");
+        } else if !is_alive[&lease] {
             change.action = Action::Skip("its lease has ended");
         } else if change.restores(Kind::DatabaseIdentity)
             && has_database(store, &change.key).await?
@@ -168,6 +200,24 @@ async fn skip_outdated(store: &dyn Kv, changes: &mut [Change]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The present version of a key; 0 if it is absent.
+async fn version(store: &dyn Kv, key: &Bytes) -> Result<i64> {
+    let found = store.range(request::get(key.clone())).await?.kvs.pop();
+    Ok(found.map_or(0, |pair| pair.view().version))
+}
+
+/// Writes a counter until it has its earlier version. A store has no other way to set a version.
+async fn raise(store: &dyn Kv, counter: &Change) -> Result<()> {
+    loop {
+        let lacking = counter.version() - version(store, &counter.key).await?;
+        if lacking <= 0 {
+            return Ok(());
+        }
+        let puts = (0..lacking).take(BATCH_KEYS_MAX);
+        try_join_all(puts.map(|_| store.put(request::put(counter.key.clone(), "")))).await?;
+    }
 }
 
 /// Whether the store has any identity for the service in this key.
@@ -202,6 +252,14 @@ fn describe(change: &Change) -> String {
 /// Changes accounts and documents as their own commands do. These build on the revocations and on the
 /// history, so the other keys come first.
 async fn apply(recovery: &Recovery<'_>, store: Arc<dyn Kv>, changes: Vec<Change>) -> Result<()> {
+    let (counters, changes): (Vec<_>, Vec<_>) = changes
+        .into_iter()
+        .partition(|change| change.restores(Kind::Counter));
+    for counter in &counters {
+        let raised = raise(&*store, counter).await;
+        raised.with_context(|| format!("cannot raise {}", shown(&counter.key)))?;
+    }
+
     let (own_commands, copies): (Vec<_>, Vec<_>) = changes
         .into_iter()
         .partition(|change| matches!(kind_of(&change.key), Kind::Account | Kind::Document));

@@ -2,6 +2,8 @@
 
 use std::{
     collections::BTreeMap,
+    fs::File,
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -32,7 +34,7 @@ pub(super) const NOT_APPLIED: &str = "nothing was changed: to make these changes
 /// Arguments of `catena backup recover`.
 #[derive(clap::Args, Debug)]
 pub struct RecoverOptions {
-    /// The backup: a file, bucket:NAME or bucket:latest
+    /// The backup: a file, bucket:NAME or bucket:latest; or a file of `etcdctl snapshot save`
     #[arg(required_unless_present = "undo")]
     backup: Option<PathBuf>,
 
@@ -118,16 +120,32 @@ pub async fn recover(
     .await
 }
 
+/// Whether this is a file of `etcdctl snapshot save`. It has bbolt's number after the header of its first page.
+fn is_snapshot(path: &Path) -> bool {
+    const BBOLT_MAGIC: u32 = 0xED0C_DAED;
+    const PAGE_HEADER_BYTES: u64 = 16;
+
+    let mut magic = [0; 4];
+    let read = |file: File| file.read_exact_at(&mut magic, PAGE_HEADER_BYTES);
+    path.is_file() && File::open(path).and_then(read).is_ok() && magic == BBOLT_MAGIC.to_le_bytes()
+}
+
 async fn from_backup(
     backup: &Path,
     options: &RecoverOptions,
     modules: &[&'static dyn Module],
 ) -> Result<()> {
     let work = work_folder(&std::env::temp_dir())?;
-    let (manifest, _) = options.source.unpack(backup, work.path(), modules).await?;
-
-    let snapshot = work.path().join(STORE_FILE);
-    let origin = format!("the backup of {}", time(manifest.created_ms));
+    let (snapshot, origin) = if is_snapshot(backup) {
+        (backup.to_owned(), "a snapshot".to_owned())
+    } else {
+        let (manifest, _) = options.source.unpack(backup, work.path(), modules).await?;
+        if let Some(lack) = manifest.keys_deleted_at.and(manifest.lack()) {
+            print_to_stderr(format_args!("warning: {lack}"));
+        }
+        let origin = format!("the backup of {}", time(manifest.created_ms));
+        (work.path().join(STORE_FILE), origin)
+    };
     print_to_stderr(format_args!("reading {origin}"));
 
     let recovery = Recovery {

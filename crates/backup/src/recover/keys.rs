@@ -65,6 +65,9 @@ fn compare(saved: &Keys, present: &Keys, deletes: bool) -> Vec<Change> {
 
         let kind = kind_of(key);
         let action = match (&old, &new) {
+            (Some(old), Some(new)) if kind == Kind::Counter && old.version > new.version => {
+                Action::Replace
+            }
             (Some(old), Some(new)) if old.value == new.value => continue,
             (Some(old), Some(new))
                 if kind == Kind::Account && Accounts::are_equivalent(&old.value, &new.value) =>

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
+use catena_api::KeyValueView;
 use catena_app::module::Module;
 use catena_key_roots::Kind;
 use catena_text::printable;
 
 use super::{
-    changes::{Action, Change, kind_of, show_and_apply},
+    changes::{Action, Change, WRITTEN_SINCE, kind_of, show_and_apply},
     command::{Earlier, RecoverOptions, Recovery},
     history::{History, Revisions, Touched},
 };
@@ -35,7 +36,8 @@ pub(super) async fn undo(options: &RecoverOptions, modules: &[&'static dyn Modul
             }
         };
         bail!(
-            "the history before revision {first} is compacted, so recover from a backup: {advice}"
+            "the history before revision {first} is compacted, so recover the keys with \
+             `catena backup recover BACKUP --prefix PREFIX`: {advice}"
         );
     };
     ensure!(
@@ -89,6 +91,11 @@ async fn newest_backup_before(records: &Records, revision: i64) -> Option<String
     Some(printable(&format!("{}/{name} on {}", instance.dir, instance.machine)).into_owned())
 }
 
+/// Whether a secret has the form that Catena gives it. Any other value was typed by a person.
+fn is_generated(secret: &KeyValueView) -> bool {
+    secret.value.len() == 32 && secret.value.iter().all(u8::is_ascii_hexdigit)
+}
+
 /// One change for each key that differs from what it was before.
 fn reverse(history: &History, restores_leased: bool) -> Vec<Change> {
     let mut changes = Vec::new();
@@ -99,7 +106,7 @@ fn reverse(history: &History, restores_leased: bool) -> Vec<Change> {
             is_written_since,
             recreated_at,
         } = touched;
-        let content = |pair: &catena_api::KeyValueView| (pair.value.clone(), pair.lease);
+        let content = |pair: &KeyValueView| (pair.value.clone(), pair.lease);
         if before.as_ref().map(content) == after.as_ref().map(content) {
             continue;
         }
@@ -109,14 +116,22 @@ fn reverse(history: &History, restores_leased: bool) -> Vec<Change> {
         let action = if kind == Kind::SharedSecret && recreated_at.is_some() {
             // A service has only created the missing secret. Other programs still use the old one.
             Action::Replace
+        } else if kind == Kind::Counter && after.is_none() {
+            Action::Replace
         } else if *is_written_since || history.has_successor(key) {
-            Action::Keep("it was written since")
-        } else if has_lease && !restores_leased && kind != Kind::Revocation {
+            WRITTEN_SINCE
+        } else if has_lease
+            && !restores_leased
+            && !matches!(kind, Kind::Revocation | Kind::TokenRecord)
+        {
             // The owner of a lock may have given it up, and would never delete it again.
             Action::Skip("it has a lease; --leased includes it")
         } else if after.is_none() && kind != Kind::OfDocument {
             // Unlike a backup, the history has the latest value of what was deleted.
             Action::Create
+        } else if kind == Kind::SharedSecret && before.is_some() && !after.iter().any(is_generated)
+        {
+            Action::Replace
         } else {
             Action::to_restore(kind, before.is_some(), after.is_some())
         };
@@ -134,7 +149,7 @@ fn reverse(history: &History, restores_leased: bool) -> Vec<Change> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use catena_api::{Event, EventType, KeyValueView};
+    use catena_api::{Event, EventType};
     use proptest::{collection::vec, option, prelude::*, test_runner::RngSeed};
 
     use super::*;
@@ -190,7 +205,7 @@ mod tests {
         for (event, action, seen_at) in [
             (deletion, Action::Create, 0),
             (creation, Action::Replace, 4),
-            (replacement, Action::Keep("it was written since"), 0),
+            (replacement, WRITTEN_SINCE, 0),
         ] {
             history.add(&event, &[3..=3, 9..=9], "");
             let change = reverse(&history, false).remove(0);

@@ -5,7 +5,8 @@
 //!
 //! - deleted a shared secret,
 //! - deleted a revocation whose lease has not ended, or
-//! - emptied a root by deleting several keys, of which one had no lease.
+//! - emptied a root, or the folder of the accounts, in a way that no command does, and one of the keys
+//!   had no lease.
 //!
 //! Keys that the running system has written again do not count. A new secret is not the old one, so it
 //! counts. The report is a key of [`Records`], and fails the health check `keys`.
@@ -74,6 +75,12 @@ impl RootWatch {
     }
 
     async fn follow(&mut self) -> Result<Infallible> {
+        if self.next_revision == 0 {
+            // A watch would begin at the revision of its member, which may be catching up.
+            let found = self.kv.range(request::get(self.prefix.clone())).await?;
+            self.next_revision = found.header.unwrap_or_default().revision + 1;
+        }
+
         let deletions = WatchCreateRequest {
             start_revision: self.next_revision,
             filters: vec![FilterType::Noput.into()],
@@ -82,14 +89,11 @@ impl RootWatch {
             ..request::watch_prefix(self.prefix.clone())
         };
         let mut watcher = self.kv.watch(deletions).await?;
-        if self.next_revision == 0 {
-            self.next_revision = watcher.created().revision + 1;
-        }
 
         loop {
             let response = watcher.next().await?;
             if response.is_progress() {
-                self.next_revision = response.header.revision + 1;
+                self.next_revision = self.next_revision.max(response.header.revision + 1);
             }
 
             let pairs = response.events.iter().filter_map(|event| event.kv());
@@ -105,7 +109,14 @@ impl RootWatch {
 
     /// Reports the revision if one of its keys is lost.
     async fn judge(&self, revision: i64, mut keys: Vec<Bytes>) -> Result<()> {
-        let is_emptied = keys.len() > 1 && self.was_empty(revision).await?;
+        let accounts = keys.iter().filter(|key| Key::of(key).kind == Kind::Account);
+        let folder = if accounts.count() > 1 {
+            "accounts/"
+        } else {
+            ""
+        };
+        let is_emptied =
+            !self.may_be_command(&keys).await? && self.was_empty(folder, revision).await?;
         if !is_emptied {
             keys.retain(|key| matches!(Key::of(key).kind, Kind::SharedSecret | Kind::Revocation));
         }
@@ -128,12 +139,33 @@ impl RootWatch {
         Ok(())
     }
 
-    /// Whether the root had no key after this revision. After a compaction, the present state counts.
-    async fn was_empty(&self, revision: i64) -> Result<bool> {
+    /// Whether one of Catena's commands may have deleted these keys. None deletes the whole history of
+    /// a document, or a document without the key that describes it.
+    async fn may_be_command(&self, keys: &[Bytes]) -> Result<bool> {
+        let [key] = keys else {
+            return Ok(false);
+        };
+        let Key {
+            kind,
+            namespace,
+            name,
+        } = Key::of(key);
+        match kind {
+            Kind::History => Ok(false),
+            Kind::Document => {
+                let description = format!("/config-meta/v1/{namespace}/{name}");
+                Ok(self.get(description.into(), 0).await?.is_none())
+            }
+            _ => Ok(true),
+        }
+    }
+
+    /// Whether a folder of the root had no key after this revision. After a compaction, the present state counts.
+    async fn was_empty(&self, folder: &str, revision: i64) -> Result<bool> {
         let count_at = |revision| RangeRequest {
             revision,
             count_only: true,
-            ..request::get_prefix(self.prefix.clone())
+            ..request::get_prefix(format!("{}{folder}", self.prefix))
         };
         let found = match self.kv.range(count_at(revision)).await {
             Err(error) if error.is_compacted() => self.kv.range(count_at(0)).await?,

@@ -17,7 +17,7 @@ use crate::{
     bucket::{self, Address, Bucket, Destination},
     databases::{self, Configured, Databases},
     directory::Directory,
-    records::SERVICE,
+    records::{Records, SERVICE},
     retention::Policy,
     save::{Snapshots, Sources},
 };
@@ -200,7 +200,8 @@ impl Saver {
         let is_complete = databases.required.iter().all(|(service, name)| {
             databases.find(service, &self.configured).is_some() || fetched.contains(name)
         });
-        let may_delete = may_delete && is_complete;
+        let deletions = Records::new(&self.app).read().await?.deletions;
+        let may_delete = may_delete && is_complete && deletions.is_empty();
 
         let sources = Sources {
             store: &self.store,
@@ -208,6 +209,7 @@ impl Saver {
             modules: self.modules,
             configured: &self.configured,
             fetched: &fetched,
+            keys_deleted_at: deletions.iter().map(|deletion| deletion.revision).min(),
             make_room: &|bytes| self.directory.make_room(bytes, may_delete),
         };
         let (manifest, path) = Box::pin(sources.save(work.path())).await?;

@@ -9,8 +9,9 @@ use tokio::time::{Instant, timeout_at};
 use super::Check;
 use crate::alerts::AlertKind;
 
-const RESTORE_DATABASES: &str = ". The databases have lost their later changes: restore them from \
-    another machine's last backup, with `catena backup restore --databases-only`";
+const RESTORE_DATABASES: &str = ". Unless they were restored since, the databases lack their later \
+    changes: stop this machine at once, and run `catena backup restore --databases-only` with a backup \
+    from before its return. That drops the changes since the return";
 
 /// The checks that a service declares. They run in other processes, also while the service is down.
 #[tonic::async_trait]

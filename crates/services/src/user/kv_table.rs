@@ -17,7 +17,8 @@ use catena_client::{
     request::{self, Operation},
 };
 use catena_data::StoreDatabase;
-use catena_middleware::error::{Error, Result};
+use catena_key_roots::deletion_reports;
+use catena_middleware::error::{Error, Result, reasons};
 use prost::Message as _;
 
 use super::{
@@ -39,6 +40,8 @@ impl KvTable<'_> {
             age,
         };
 
+        self.refuse_after_deletion().await?;
+
         // Ends when the user is written, or when `next_id` finds the address taken.
         loop {
             user.id = self.next_id(address.clone()).await?;
@@ -54,6 +57,30 @@ impl KvTable<'_> {
                 return Ok(user);
             }
         }
+    }
+
+    /// Fails while the counter is missing because somebody has deleted all users. A new user would get
+    /// the id of an old one, and with it that user's orders.
+    async fn refuse_after_deletion(&self) -> Result<()> {
+        let counter = RangeRequest {
+            serializable: true,
+            ..request::get(self.key("last-id"))
+        };
+        if self.0.range(counter).await?.count > 0 {
+            return Ok(());
+        }
+
+        // The role of a service in its own process may not read the reports.
+        let reports = request::get_prefix(deletion_reports(self.0.namespace()));
+        let reports = self.0.range(reports).await.unwrap_or_default().kvs;
+        if reports
+            .iter()
+            .any(|report| report.key().ends_with(b"/users"))
+        {
+            let message = "the users were deleted from the store; `catena status` shows the repair";
+            return Err(Error::of(&reasons::UNAVAILABLE).with_message(message));
+        }
+        Ok(())
     }
 
     /// Takes an id, unless the address is taken. The store increments the version of a key with

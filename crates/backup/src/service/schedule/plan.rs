@@ -10,9 +10,9 @@
 //! | upload | the bucket gets the newest backup | [`Uploads`] |
 //! | report | the failures of the last four steps raise an alert | [`Problems`] |
 //!
-//! If no instance has one of the databases, the backup is incomplete. It counts as failed, so the
-//! next complete backup stays due. A failed save, copy or upload is retried after 5 s, and the
-//! pause doubles up to 5 minutes.
+//! If no instance has one of the databases, or a deletion of keys is reported, the backup is incomplete.
+//! It counts as failed, so the next complete backup stays due. A failed save, copy or upload is retried
+//! after 5 s, and the pause doubles up to 5 minutes.
 //!
 //! For example, with an interval of one hour, machine A has the databases and saves at 12:00. B
 //! copies the file. At 12:30, A is lost. B saves an incomplete backup at 13:00:15 and then hourly,
@@ -43,6 +43,9 @@ const START_DELAY: Duration = Duration::from_secs(4);
 /// How long a backup waits for a missing database, whose machine may be restarting.
 const DATABASE_WAIT: Duration = Duration::from_secs(15);
 
+/// If the schedule disappears, other keys may be deleted too. Their report needs this time.
+const DELETION_WAIT: Duration = Duration::from_secs(15);
+
 /// The pause before the store is asked again whether it is full.
 const FULLNESS_CHECK_PAUSE: Duration = Duration::from_secs(4);
 
@@ -68,7 +71,7 @@ pub(super) enum Verdict {
     LeaveToOther,
     /// No running instance has one of the databases.
     WaitForDatabase,
-    /// The instance has just started or failed.
+    /// The instance has just started or failed, or keys were deleted.
     Pause,
 }
 
@@ -82,6 +85,8 @@ pub(super) struct Saves {
     incomplete_age: Age,
     own_age: Age,
     fullness_checked_at: Duration,
+    /// When the store has last had a schedule.
+    schedule_seen_at: Option<Duration>,
     failures: Failures,
 }
 
@@ -109,8 +114,23 @@ impl Saves {
             .max();
         let has_recent_incomplete = is_recent(&mut self.incomplete_age, incomplete, policy, now);
 
+        if state.reports.schedule.is_some() {
+            self.schedule_seen_at = Some(now.uptime);
+        } else if self
+            .schedule_seen_at
+            .is_some_and(|seen_at| now.uptime < seen_at + DELETION_WAIT)
+        {
+            return Verdict::Pause;
+        }
+
         if age < policy.interval && !is_due_early(state, &schedule) {
             return Verdict::NotDue;
+        }
+
+        // Once the failure is recorded, one incomplete backup in each interval is enough.
+        let is_covered = schedule.failure.is_some() && has_recent_incomplete;
+        if is_covered && !state.reports.deletions.is_empty() {
+            return Verdict::Pause;
         }
 
         let mut scheduled = instances().filter(|other| other.interval_ms.is_some());
@@ -121,9 +141,6 @@ impl Saves {
         let offered = instances().flat_map(|instance| &instance.databases);
         if !state.databases.are_among(offered) {
             self.lacks_since = Some(lacks_since);
-
-            // Once the failure is recorded, one incomplete backup in each interval is enough.
-            let is_covered = schedule.failure.is_some() && has_recent_incomplete;
             if now.uptime < lacks_since + DATABASE_WAIT || is_covered {
                 return Verdict::WaitForDatabase;
             }

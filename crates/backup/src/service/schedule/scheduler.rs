@@ -356,7 +356,7 @@ impl Scheduler {
 
         let files = self.saver.directory.list();
         let known = files.keys().chain([&self.newest_elsewhere]);
-        let name = next_name(known, manifest.created_ms, manifest.missing.is_empty());
+        let name = next_name(known, manifest.created_ms, manifest.is_complete());
         directory::publish(&path, &self.saver.directory.path.join(&name))?;
         self.uploads.record_own_backup(&name);
         Ok((manifest, name))

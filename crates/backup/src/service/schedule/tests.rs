@@ -10,7 +10,7 @@ use crate::{
     archive::Manifest,
     databases::Databases,
     names::file_name,
-    records::{Instance, Problem, Reports, Schedule},
+    records::{Deletion, Instance, Problem, Reports, Schedule},
     retention::{Files, Policy},
 };
 
@@ -113,6 +113,33 @@ fn due_backup_is_saved_by_the_instance_with_the_most_databases() {
     ] {
         let verdict = state.verdict(&mut Saves::default(), id, second);
         assert_eq!(verdict, expected, "{case}");
+    }
+}
+
+/// Y8.
+#[test]
+fn deletion_of_all_keys_gives_one_incomplete_backup_until_it_is_undone() {
+    let emptied = changed(|state| state.reports.schedule = None);
+    let with_incomplete = |state: &mut State| {
+        state.instance("a").files = [(file_name(65_000, false), 1)].into();
+        state.schedule().failure = Some(problem());
+    };
+    let undone = changed(with_incomplete);
+    let mut reported = changed(with_incomplete);
+    reported.reports.deletions = vec![Deletion {
+        revision: 7,
+        prefix: "/auth/v1/default/".to_owned(),
+    }];
+
+    let mut saves = Saves::default();
+    for (second, state, expected) in [
+        (50, &healthy(), NotDue),
+        (64, &emptied, Pause),
+        (65, &emptied, Save),
+        (90, &reported, Pause),
+        (92, &undone, Save),
+    ] {
+        assert_eq!(state.verdict(&mut saves, "a", second), expected, "{second}");
     }
 }
 
