@@ -193,31 +193,61 @@ fn backups_outlast_a_compaction_and_their_secret_can_be_replaced() {
     );
 }
 
+/// Y8.
 #[test]
-fn counter_and_overwritten_secret_get_their_earlier_state() {
+fn new_user_never_gets_the_id_of_a_deleted_one() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::new(dir.path(), "a");
     let _member = member.start(&[]);
     let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
-    let undo = |json: String| {
-        run(&format!(
-            "backup recover --undo {} --apply",
-            revision(&json)
-        ))
-    };
 
-    let counter = "/users/v1/default/last-id";
-    for _ in 0..3 {
-        run(&format!("etcdctl put {counter} x"));
-    }
-    let deletion = run("etcdctl del /users/ --prefix -w json");
-    run(&format!("etcdctl put {counter} x"));
-    undo(deletion);
-    assert!(run(&format!("etcdctl get {counter} -w json")).contains(r#""version":3"#));
+    let gateway = format!("127.0.0.1:{}", free_port());
+    let services = format!(
+        "run gateway user backup --gateway-listen {gateway} --user-database store: \
+         --backup-interval off --backup-reserve 1MiB"
+    );
+    let _services = RunningProgram::start(&mut command(&member, dir.path(), &services));
+    wait_until("the first user is created", || {
+        create_user(&gateway).is_ok()
+    });
+    wait_until("the backup service runs", || {
+        run("etcdctl get /observe/v1/ --prefix").contains("/instances/")
+    });
+    let last_id = create_user(&gateway).unwrap();
+    run(&format!("etcdctl del /users/v1/default/ids/{last_id:019}"));
 
+    let mistake = revision(&run("etcdctl del /users/ --prefix -w json"));
+    wait_until("the deletion is reported", || {
+        run("etcdctl get /observe/v1/ --prefix").contains("/deletions/")
+    });
+    assert_eq!(create_user(&gateway), Err(Some(503)));
+
+    run(&format!("backup recover --undo {mistake} --apply"));
+    assert_eq!(create_user(&gateway), Ok(last_id + 1));
+}
+
+/// Returns the id of the user, or the status of the response if there is one.
+#[tokio::main(flavor = "current_thread")]
+async fn create_user(gateway: &str) -> Result<i64, Option<u16>> {
+    let headers = [("content-type", "application/json")];
+    let user = r#"{"name":"Ann","age":30}"#;
+    let response = http_request_with(gateway, "POST", "/users", &headers, user).await;
+    let response = response.map_err(|_no_response| None)?;
+    let created = serde_json::from_str::<serde_json::Value>(&response.body).unwrap_or_default();
+    created["id"].as_i64().ok_or(Some(response.status))
+}
+
+#[test]
+fn secret_that_was_overwritten_by_hand_returns() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let _member = member.start(&[]);
+    let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
     run("ctl auth replace-secrets");
     let secret = run("etcdctl get /backup/v1/default/key");
-    undo(run("etcdctl put /backup/v1/default/key oops -w json"));
+
+    let mistake = revision(&run("etcdctl put /backup/v1/default/key oops -w json"));
+    run(&format!("backup recover --undo {mistake} --apply"));
     assert_eq!(run("etcdctl get /backup/v1/default/key"), secret);
 }
 

@@ -33,7 +33,7 @@ use crate::records::{Deletion, Records};
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// The pause after a failed request.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The most keys of one root and revision that are read.
 const SUSPECTS_MAX: usize = 100;
@@ -65,12 +65,11 @@ impl RootWatch {
     async fn run(mut self) {
         loop {
             let Err(error) = self.follow().await;
-            if error.is_compacted() {
+            tracing::debug!(%error, prefix = self.prefix, "cannot watch for deleted keys");
+            if error.is_compacted() || error.is_future_revision() {
                 self.next_revision = 0;
-            } else {
-                tracing::debug!(%error, prefix = self.prefix, "cannot watch for deleted keys");
-                sleep(RETRY_PAUSE).await;
             }
+            sleep(RETRY_PAUSE).await;
         }
     }
 

@@ -260,6 +260,11 @@ impl Survey {
                 Outcome::refused(status.as_u16(), format!("from routes.{}", route.position))
             }
             Target::Folder(_) if ![Method::GET, Method::HEAD].contains(request.method()) => {
+                for condition in &conditions {
+                    explanation.cannot_know(format!(
+                        "whether {condition}: if not, it is refused with another status"
+                    ));
+                }
                 other_methods(request.method(), &[Method::GET])
             }
             _ => outcome(
