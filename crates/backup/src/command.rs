@@ -263,7 +263,7 @@ async fn save_in(
         modules,
         configured: &[],
         fetched: &[],
-        keys_deleted_at: None,
+        keys_deleted_at: Records::new(app).keys_deleted_at().await?,
         make_room: &|_| Ok(()),
     };
     let (manifest, path) = sources.save(work).await?;

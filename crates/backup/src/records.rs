@@ -211,6 +211,12 @@ impl Records {
         self.delete(&deletion.name()).await
     }
 
+    /// The first revision whose deletion is reported.
+    pub(crate) async fn keys_deleted_at(&self) -> Result<Option<i64>> {
+        let deletions = self.read().await?.deletions;
+        Ok(deletions.iter().map(|deletion| deletion.revision).min())
+    }
+
     /// The start of the keys of all deletions in one revision.
     pub(crate) fn deletions_prefix(&self, revision: i64) -> String {
         self.key(&format!("{DELETIONS}{revision}/"))

@@ -221,6 +221,8 @@ fn new_user_never_gets_the_id_of_a_deleted_one() {
         run("etcdctl get /observe/v1/ --prefix").contains("/deletions/")
     });
     assert_eq!(create_user(&gateway), Err(Some(503)));
+    let backup = output(&mut command(&member, dir.path(), "backup lacking.tar.gz"));
+    assert!(stderr(&backup).contains("INCOMPLETE"), "{backup:?}");
 
     run(&format!("backup recover --undo {mistake} --apply"));
     assert_eq!(create_user(&gateway), Ok(last_id + 1));

@@ -60,7 +60,8 @@ impl Action {
             (Kind::Document, false, _) => Self::Skip("`catena ctl config rm` deletes a document"),
             (Kind::Counter, false, _) => Self::Skip("an id must not be given out twice"),
             (Kind::Counter, true, _) => Self::Replace,
-            (Kind::Data | Kind::TokenRecord | Kind::Account, false, _) => Self::Delete,
+            (Kind::TokenRecord, false, _) => Self::Skip("its token is valid until it is revoked"),
+            (Kind::Data | Kind::Account, false, _) => Self::Delete,
             (Kind::Data | Kind::TokenRecord | Kind::Account | Kind::Document, true, false) => {
                 Self::Create
             }

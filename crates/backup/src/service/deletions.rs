@@ -3,7 +3,7 @@
 //! Events do not say which request has deleted a key. But Catena's own commands remove one account, one
 //! document or one user at a time. So a revision is reported if it has
 //!
-//! - deleted a shared secret,
+//! - deleted a shared secret, or the counter of the users' ids,
 //! - deleted a revocation whose lease has not ended, or
 //! - emptied a root, or the folder of the accounts, in a way that no command does, and one of the keys
 //!   had no lease.
@@ -116,10 +116,12 @@ impl RootWatch {
         };
         let is_emptied =
             !self.may_be_command(&keys).await? && self.was_empty(folder, revision).await?;
+        let is_irreplaceable =
+            |key: &Bytes| matches!(Key::of(key).kind, Kind::SharedSecret | Kind::Counter);
         if !is_emptied {
-            keys.retain(|key| matches!(Key::of(key).kind, Kind::SharedSecret | Kind::Revocation));
+            keys.retain(|key| is_irreplaceable(key) || Key::of(key).kind == Kind::Revocation);
         }
-        keys.sort_by_key(|key| Key::of(key).kind != Kind::SharedSecret);
+        keys.sort_by_key(|key| !is_irreplaceable(key));
 
         let mut suspects = Vec::new();
         for key in keys.into_iter().take(SUSPECTS_MAX) {
@@ -129,7 +131,13 @@ impl RootWatch {
             return Ok(());
         }
 
-        sleep(SETTLE_TIME).await;
+        // The user service gives out old ids again until it sees the report, so that report cannot wait.
+        if suspects
+            .iter()
+            .all(|suspect| Key::of(&suspect.key).kind != Kind::Counter)
+        {
+            sleep(SETTLE_TIME).await;
+        }
         for suspect in suspects {
             if self.is_lost(&suspect).await? {
                 return self.report(revision).await;
@@ -174,11 +182,15 @@ impl RootWatch {
     }
 
     /// The key as it was before its deletion, unless it would have ended anyway. After a compaction, its
-    /// value is unknown, and is empty.
+    /// value and its lease are unknown, so only its kind can tell.
     async fn suspect(&self, key: Bytes, deleted_at: i64) -> Result<Option<KeyValueView>> {
-        let is_revocation = Key::of(&key).kind == Kind::Revocation;
+        let kind = Key::of(&key).kind;
+        let never_has_lease = matches!(
+            kind,
+            Kind::SharedSecret | Kind::Counter | Kind::Account | Kind::Document | Kind::History
+        );
         let before = match self.get(key.clone(), deleted_at - 1).await {
-            Err(error) if error.is_compacted() => Some(KeyValueView {
+            Err(error) if error.is_compacted() => never_has_lease.then(|| KeyValueView {
                 key,
                 ..KeyValueView::default()
             }),
@@ -189,7 +201,7 @@ impl RootWatch {
         };
 
         // The revocations that a region mirrors have no lease, and the mirror deletes them.
-        let would_have_stayed = if is_revocation {
+        let would_have_stayed = if kind == Kind::Revocation {
             before.lease != 0 && self.has_time_left(before.lease).await?
         } else {
             before.lease == 0
@@ -206,9 +218,14 @@ impl RootWatch {
     }
 
     async fn is_lost(&self, before: &KeyValueView) -> Result<bool> {
-        let is_secret = Key::of(&before.key).kind == Kind::SharedSecret;
-        let present = self.get(before.key.clone(), 0).await?;
-        Ok(present.is_none_or(|present| is_secret && present.value != before.value))
+        let Some(present) = self.get(before.key.clone(), 0).await? else {
+            return Ok(true);
+        };
+        Ok(match Key::of(&before.key).kind {
+            Kind::SharedSecret => present.value != before.value,
+            Kind::Counter => present.version < before.version,
+            _ => false,
+        })
     }
 
     async fn get(&self, key: Bytes, revision: i64) -> Result<Option<KeyValueView>> {

@@ -200,8 +200,8 @@ impl Saver {
         let is_complete = databases.required.iter().all(|(service, name)| {
             databases.find(service, &self.configured).is_some() || fetched.contains(name)
         });
-        let deletions = Records::new(&self.app).read().await?.deletions;
-        let may_delete = may_delete && is_complete && deletions.is_empty();
+        let keys_deleted_at = Records::new(&self.app).keys_deleted_at().await?;
+        let may_delete = may_delete && is_complete && keys_deleted_at.is_none();
 
         let sources = Sources {
             store: &self.store,
@@ -209,7 +209,7 @@ impl Saver {
             modules: self.modules,
             configured: &self.configured,
             fetched: &fetched,
-            keys_deleted_at: deletions.iter().map(|deletion| deletion.revision).min(),
+            keys_deleted_at,
             make_room: &|bytes| self.directory.make_room(bytes, may_delete),
         };
         let (manifest, path) = Box::pin(sources.save(work.path())).await?;

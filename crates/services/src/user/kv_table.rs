@@ -59,19 +59,15 @@ impl KvTable<'_> {
         }
     }
 
-    /// Fails while the counter is missing because somebody has deleted all users. A new user would get
-    /// the id of an old one, and with it that user's orders.
+    /// Fails while a deletion of the users is reported. Their counter is then lost, so a new user would
+    /// get the id of an old one, and with it that user's orders.
     async fn refuse_after_deletion(&self) -> Result<()> {
-        let counter = RangeRequest {
+        let reports = RangeRequest {
             serializable: true,
-            ..request::get(self.key("last-id"))
+            keys_only: true,
+            ..request::get_prefix(deletion_reports(self.0.namespace()))
         };
-        if self.0.range(counter).await?.count > 0 {
-            return Ok(());
-        }
-
-        // The role of a service in its own process may not read the reports.
-        let reports = request::get_prefix(deletion_reports(self.0.namespace()));
+        // A role that an earlier release has granted may not read the reports.
         let reports = self.0.range(reports).await.unwrap_or_default().kvs;
         if reports
             .iter()
