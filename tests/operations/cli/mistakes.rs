@@ -1,6 +1,6 @@
 //! A person's mistakes, and the commands that repair them.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path, process::Command, thread};
 
 use catena_key_roots::ROOTS;
 use framework::{free_port, http_request_with};
@@ -84,7 +84,8 @@ fn each_deleted_root_is_written_again_or_reported() {
     let status = || output(&mut command(&member, dir.path(), "status"));
     let values = |prefix: &str| run(&format!("etcdctl get {prefix} --prefix"));
 
-    let services = "run user backup --backup-interval off --backup-reserve 1MiB --state-dir state";
+    let services = "run user backup --user-listen 127.0.0.1:0 --backup-interval off \
+                    --backup-reserve 1MiB --state-dir state";
     let _services = RunningProgram::start(&mut command(&member, dir.path(), services));
     let is_running = || {
         values("/registry/v1/").contains("/user/")
@@ -204,11 +205,17 @@ fn new_user_never_gets_the_id_of_a_deleted_one() {
     let gateway = format!("127.0.0.1:{}", free_port());
     let services = format!(
         "run gateway user backup --gateway-listen {gateway} --user-database store: \
-         --backup-interval off --backup-reserve 1MiB"
+         --user-listen 127.0.0.1:0 --backup-interval off --backup-reserve 1MiB"
     );
     let _services = RunningProgram::start(&mut command(&member, dir.path(), &services));
+    // `wait_until` has a runtime of its own.
     wait_until("the first user is created", || {
-        create_user(&gateway).is_ok()
+        thread::scope(|scope| {
+            scope
+                .spawn(|| create_user(&gateway).is_ok())
+                .join()
+                .unwrap()
+        })
     });
     wait_until("the backup service runs", || {
         run("etcdctl get /observe/v1/ --prefix").contains("/instances/")
@@ -236,7 +243,7 @@ async fn create_user(gateway: &str) -> Result<i64, Option<u16>> {
     let response = http_request_with(gateway, "POST", "/users", &headers, user).await;
     let response = response.map_err(|_no_response| None)?;
     let created = serde_json::from_str::<serde_json::Value>(&response.body).unwrap_or_default();
-    created["id"].as_i64().ok_or(Some(response.status))
+    created["data"]["id"].as_i64().ok_or(Some(response.status))
 }
 
 #[test]
