@@ -15,7 +15,7 @@ use crate::{
     Case,
     fixture::Chain,
     gateway::{PRICE, text},
-    orders::authentication,
+    orders::{authentication, commands},
     poll,
 };
 
@@ -245,20 +245,38 @@ async fn spans_have_no_secrets_and_need_the_key(chain: &mut Chain) -> Result<()>
     let key = chain.ctl("trace key").await?.concat();
     let key = key.strip_prefix("catena-trace-key=").context("no header")?;
 
-    // The file has the texts of spans as they are.
     chain.kill("collector")?;
-    let stored =
-        ["traces.db", "traces.db-wal"].map(|name| fs::read(chain.path(name)).unwrap_or_default());
+    let stored = stored_values(chain).await?;
     // The user is in many statements, and is also in a path, and the key of the message with the order's result.
     let as_key = "messaging.message.key\u{fffd}hushed-user";
-    let stored = String::from_utf8_lossy(&stored.concat()).replace(as_key, "");
+    let stored = stored.replace(as_key, "");
     let stored = stored.replace("/admin/balances/hushed-user/deposits", "");
     assert!(stored.contains("db.query.text"));
     let token = chain.gateway.token.as_deref().context("no token")?;
     for secret in [&token[token.len() - 20..], key, "hushed"] {
-        assert!(!stored.contains(secret), "{secret}");
+        let leak = stored.lines().find(|line| line.contains(secret));
+        assert_eq!(leak, None, "{secret}");
     }
     Ok(())
+}
+
+/// All values in the collector's database, one in each line. The file's own bytes would not do: pages split
+/// values, and keep fragments of rows that have moved.
+async fn stored_values(chain: &Chain) -> Result<String> {
+    let database = commands::database(chain, "traces").await?;
+    let list = "SELECT t.name, c.name FROM sqlite_master t, pragma_table_info(t.name) c WHERE t.type = 'table'";
+
+    let mut stored = String::new();
+    for found in database.query(list, Vec::new()).await? {
+        let (table, column) = (found.text(0)?, found.text(1)?);
+        let select =
+            format!("SELECT CAST([{column}] AS BLOB) FROM {table} WHERE [{column}] IS NOT NULL");
+        for row in database.query(&select, Vec::new()).await? {
+            stored += &String::from_utf8_lossy(&row.bytes(0)?);
+            stored.push('\n');
+        }
+    }
+    Ok(stored)
 }
 
 async fn a_collector_that_hangs_fails_no_request(chain: &mut Chain) -> Result<()> {
