@@ -28,7 +28,6 @@ const SCHEDULE: &str = "schedule";
 const LOCK: &str = "lock";
 const INSTANCES: &str = "instances/";
 const PROBLEMS: &str = "problems/";
-/// The user service reads these keys too, as `catena_key_roots::deletion_reports`.
 const DELETIONS: &str = "deletions/";
 
 /// The last scheduled backup.

@@ -13,7 +13,8 @@ pub enum Kind {
     Data,
     /// It only describes a token, so it can return although it has a lease.
     TokenRecord,
-    /// Its version is the last id that was given out, and must never fall.
+    /// Its version is the last id that was given out, and must never fall. No id is given out while it
+    /// has a value.
     Counter,
     /// A change must also revoke the account's tokens.
     Account,
@@ -314,11 +315,6 @@ pub fn shared_secrets(namespace: &str) -> Vec<String> {
 /// The name of the store's folder in a bucket is derived from that first value.
 pub fn backup_secret(namespace: &str) -> [String; 2] {
     ["key", "first-key"].map(|name| format!("/backup/v1/{namespace}/{name}"))
-}
-
-/// The start of the keys `REVISION/ROOT`, in which the backup service reports that a root was deleted.
-pub fn deletion_reports(namespace: &str) -> String {
-    format!("/observe/v1/{namespace}/backups/deletions/")
 }
 
 #[cfg(test)]

@@ -194,7 +194,7 @@ fn backups_outlast_a_compaction_and_their_secret_can_be_replaced() {
     );
 }
 
-/// Y8.
+/// Y8, Y10.
 #[test]
 fn new_user_never_gets_the_id_of_a_deleted_one() {
     let dir = tempfile::tempdir().unwrap();
@@ -224,10 +224,10 @@ fn new_user_never_gets_the_id_of_a_deleted_one() {
     run(&format!("etcdctl del /users/v1/default/ids/{last_id:019}"));
 
     let mistake = revision(&run("etcdctl del /users/ --prefix -w json"));
+    assert_eq!(create_user(&gateway), Err(Some(503)));
     wait_until("the deletion is reported", || {
         run("etcdctl get /observe/v1/ --prefix").contains("/deletions/")
     });
-    assert_eq!(create_user(&gateway), Err(Some(503)));
     let backup = output(&mut command(&member, dir.path(), "backup lacking.tar.gz"));
     assert!(stderr(&backup).contains("INCOMPLETE"), "{backup:?}");
 

@@ -162,6 +162,12 @@ pub(super) async fn show_and_apply(
              these tokens again",
         );
     }
+    if recovery.is_from_backup() && changes.iter().any(|change| change.restores(Kind::Counter)) {
+        print_to_stderr(
+            "warning: the backup lacks the users who have signed up since, so new users will get \
+             their ids; if the store still has its history, use --undo instead",
+        );
+    }
 
     if changes.is_empty() {
         print("there is nothing to change");
@@ -189,8 +195,7 @@ async fn skip_outdated(store: &dyn Kv, changes: &mut [Change]) -> Result<()> {
             is_alive.extend([(lease, has_time_left)]);
         }
 
-        if change.restores(Kind::Counter) && version(store, &change.key).await? >= change.version()
-        {
+        if change.restores(Kind::Counter) && has_counted_further(store, change).await? {
             change.action = Action::Keep("it has counted further since");
         } else if !is_alive[&lease] {
             change.action = Action::Skip("its lease has ended");
@@ -209,16 +214,26 @@ async fn version(store: &dyn Kv, key: &Bytes) -> Result<i64> {
     Ok(found.map_or(0, |pair| pair.view().version))
 }
 
-/// Writes a counter until it has its earlier version. A store has no other way to set a version.
+/// Writes a counter until it has its earlier version. A store has no other way to set a version. Only the
+/// last write leaves the value empty, so no id is given out on the way.
 async fn raise(store: &dyn Kv, counter: &Change) -> Result<()> {
+    let put = |value: &'static str| store.put(request::put(counter.key.clone(), value));
     loop {
         let lacking = counter.version() - version(store, &counter.key).await?;
-        if lacking <= 0 {
+        if lacking <= 1 {
+            put("").await?;
             return Ok(());
         }
-        let puts = (0..lacking).take(BATCH_KEYS_MAX);
-        try_join_all(puts.map(|_| store.put(request::put(counter.key.clone(), "")))).await?;
+        let puts = (1..lacking).take(BATCH_KEYS_MAX);
+        try_join_all(puts.map(|_| put("being recovered"))).await?;
     }
+}
+
+/// Whether a counter gives out ids again, and none of the earlier ones.
+async fn has_counted_further(store: &dyn Kv, counter: &Change) -> Result<bool> {
+    let found = store.range(request::get(counter.key.clone())).await?;
+    let present = found.kvs.first().map(|pair| pair.view());
+    Ok(present.is_some_and(|pair| pair.value.is_empty() && pair.version >= counter.version()))
 }
 
 /// Whether the store has any identity for the service in this key.
@@ -256,15 +271,16 @@ async fn apply(recovery: &Recovery<'_>, store: Arc<dyn Kv>, changes: Vec<Change>
     let (counters, changes): (Vec<_>, Vec<_>) = changes
         .into_iter()
         .partition(|change| change.restores(Kind::Counter));
-    for counter in &counters {
-        let raised = raise(&*store, counter).await;
-        raised.with_context(|| format!("cannot raise {}", shown(&counter.key)))?;
-    }
-
     let (own_commands, copies): (Vec<_>, Vec<_>) = changes
         .into_iter()
         .partition(|change| matches!(kind_of(&change.key), Kind::Account | Kind::Document));
     copy(&*store, &copies).await?;
+
+    // New users wait for the counter, so that none of them takes the address of an old one.
+    for counter in &counters {
+        let raised = raise(&*store, counter).await;
+        raised.with_context(|| format!("cannot raise {}", shown(&counter.key)))?;
+    }
 
     let mut documents = Vec::new();
     for change in own_commands {

@@ -131,7 +131,7 @@ impl RootWatch {
             return Ok(());
         }
 
-        // The user service gives out old ids again until it sees the report, so that report cannot wait.
+        // No service writes a counter again, so its report need not wait.
         if suspects
             .iter()
             .all(|suspect| Key::of(&suspect.key).kind != Kind::Counter)

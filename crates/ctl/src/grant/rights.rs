@@ -9,7 +9,7 @@ use catena_app::module::{
     global_store::{Writer, problems_prefix},
 };
 use catena_client::request::prefix_end;
-use catena_key_roots::{ROOTS, deletion_reports};
+use catena_key_roots::ROOTS;
 use catena_regions::REGION;
 use catena_registry::{Layout, ServiceName, config::SHARED};
 use catena_scaler::SCALER;
@@ -115,9 +115,6 @@ impl Service {
         if self.is_built_in("console") {
             // It shows all keys.
             prefixes.push(String::new());
-        }
-        if self.is_built_in("user") && !self.reuses_built_in_name {
-            prefixes.push(deletion_reports(&self.namespace));
         }
         if self.is_built_in("collector") {
             // It checks that a gateway runs, and expects no service that the gateways leave out.

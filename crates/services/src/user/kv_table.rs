@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `ids/{id}`, with 19 digits | the user, as encoded protobuf |
 //! | `emails/{address in lower case}` | the id of the user with this address |
-//! | `last-id` | empty; the key's version is the last id that was given |
+//! | `last-id` | the [`IdCounter`] |
 //!
 //! A user and its address change in one transaction, which succeeds only if the user is unchanged
 //! since it was read and the address is free. A transaction with an unknown outcome is not sent
@@ -17,17 +17,20 @@ use catena_client::{
     request::{self, Operation},
 };
 use catena_data::StoreDatabase;
-use catena_key_roots::deletion_reports;
-use catena_middleware::error::{Error, Result, reasons};
+use catena_middleware::error::{Error, Result};
 use prost::Message as _;
 
 use super::{
     USER_ALREADY_EXISTS, User,
+    id_counter::IdCounter,
     table::{Changes, ValidatedUser, email_key},
 };
 
 /// The users of one namespace in the store.
-pub(super) struct KvTable<'a>(pub(super) &'a StoreDatabase);
+pub(super) struct KvTable<'a> {
+    pub(super) store: &'a StoreDatabase,
+    pub(super) ids: &'a IdCounter,
+}
 
 impl KvTable<'_> {
     pub(super) async fn insert(&self, fields: ValidatedUser) -> Result<User> {
@@ -40,11 +43,9 @@ impl KvTable<'_> {
             age,
         };
 
-        self.refuse_after_deletion().await?;
-
-        // Ends when the user is written, or when `next_id` finds the address taken.
+        // Ends when the user is written, or when the counter finds the address taken.
         loop {
-            user.id = self.next_id(address.clone()).await?;
+            user.id = self.ids.next(self.store, address.as_deref()).await?;
             let key = self.user_key(user.id);
             let mut insert = TxnRequest {
                 compare: vec![request::absent(key.clone())],
@@ -53,52 +54,10 @@ impl KvTable<'_> {
             };
             take_address(&mut insert, address.clone(), user.id);
 
-            if self.0.txn(insert).await?.succeeded {
+            if self.store.txn(insert).await?.succeeded {
                 return Ok(user);
             }
         }
-    }
-
-    /// Fails while a deletion of the users is reported. Their counter is then lost, so a new user would
-    /// get the id of an old one, and with it that user's orders.
-    async fn refuse_after_deletion(&self) -> Result<()> {
-        let reports = RangeRequest {
-            serializable: true,
-            keys_only: true,
-            ..request::get_prefix(deletion_reports(self.0.namespace()))
-        };
-        // A role that an earlier release has granted may not read the reports.
-        let reports = self.0.range(reports).await.unwrap_or_default().kvs;
-        if reports
-            .iter()
-            .any(|report| report.key().ends_with(b"/users"))
-        {
-            let message = "the users were deleted from the store; `catena status` shows the repair";
-            return Err(Error::of(&reasons::UNAVAILABLE).with_message(message));
-        }
-        Ok(())
-    }
-
-    /// Takes an id, unless the address is taken. The store increments the version of a key with
-    /// each put, so concurrent writers need no retries.
-    async fn next_id(&self, address: Option<String>) -> Result<i64> {
-        let counter = self.key("last-id");
-        let increment = TxnRequest {
-            compare: Vec::from_iter(address.map(request::absent)),
-            success: vec![
-                request::put(counter.clone(), "").op(),
-                request::get(counter).op(),
-            ],
-            failure: Vec::new(),
-        };
-
-        let response = self.0.txn(increment).await?;
-        if !response.succeeded {
-            return Err(Error::of(&USER_ALREADY_EXISTS));
-        }
-
-        let id = last_read(&response).map(|kv| kv.view().version);
-        id.ok_or_else(|| Error::internal("the store has not returned the last id"))
     }
 
     pub(super) async fn get(&self, id: i64) -> Result<Option<User>> {
@@ -111,7 +70,13 @@ impl KvTable<'_> {
             limit,
             ..request::get_prefix(self.key("ids/"))
         };
-        self.0.range(page).await?.kvs.iter().map(decode).collect()
+        self.store
+            .range(page)
+            .await?
+            .kvs
+            .iter()
+            .map(decode)
+            .collect()
     }
 
     pub(super) async fn update(&self, id: i64, changes: Changes) -> Result<Option<User>> {
@@ -131,7 +96,7 @@ impl KvTable<'_> {
                 take_address(&mut update, to, id);
             }
 
-            let response = self.0.txn(update).await?;
+            let response = self.store.txn(update).await?;
             if response.succeeded {
                 return Ok(Some(new));
             }
@@ -152,7 +117,7 @@ impl KvTable<'_> {
                 failure: Vec::new(),
             };
             release_address(&mut delete, self.address_key(&user.email));
-            if self.0.txn(delete).await?.succeeded {
+            if self.store.txn(delete).await?.succeeded {
                 return Ok(true);
             }
         }
@@ -161,7 +126,7 @@ impl KvTable<'_> {
 
     /// Reads a user, and the revision of its last change.
     async fn read(&self, id: i64) -> Result<Option<(User, i64)>> {
-        let found = self.0.range(request::get(self.user_key(id))).await?;
+        let found = self.store.range(request::get(self.user_key(id))).await?;
         let with_revision = |kv: &KeyValue| Ok((decode(kv)?, kv.view().mod_revision));
         found.kvs.first().map(with_revision).transpose()
     }
@@ -175,7 +140,7 @@ impl KvTable<'_> {
     }
 
     fn key(&self, name: &str) -> String {
-        format!("/users/v1/{}/{name}", self.0.namespace())
+        format!("/users/v1/{}/{name}", self.store.namespace())
     }
 }
 

@@ -11,6 +11,7 @@
 
 mod cursor;
 mod grpc;
+mod id_counter;
 mod kv_table;
 mod local;
 mod module;

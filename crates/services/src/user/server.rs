@@ -58,6 +58,7 @@ pub struct UserService {
     tracer: Tracer,
     identity: Option<IdentityGuard>,
     _database_check: AbortOnDropHandle<()>,
+    _id_protection: AbortOnDropHandle<()>,
 }
 
 impl UserService {
@@ -110,6 +111,7 @@ impl UserService {
             .expect("the committed descriptors are valid");
 
         let database_check = spawn(check_database(store.clone(), options.health));
+        let id_protection = spawn(protect_ids(store.clone()));
         Self {
             app,
             store,
@@ -117,6 +119,7 @@ impl UserService {
             tracer: Tracer::default(),
             identity,
             _database_check: AbortOnDropHandle::new(database_check),
+            _id_protection: AbortOnDropHandle::new(id_protection),
         }
     }
 
@@ -161,6 +164,13 @@ fn definition(store: &UserStore) -> Service {
         .descriptors(catena_api::SERVICES)
         .operations(Operation::of_user_service())
         .time_limit(CALL_LIMIT)
+}
+
+/// Tries until the store answers. [`check_database`] reports a store that does not.
+async fn protect_ids(store: UserStore) {
+    while store.protect_ids().await.is_err() {
+        cadence::pause(PING_INTERVAL).await;
+    }
 }
 
 /// Checks the database at regular intervals, and follows the verdict on its identity.

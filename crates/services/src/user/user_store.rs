@@ -1,6 +1,8 @@
 //! [`UserStore`]: users in a database, and the rules for them. All interfaces of the service use
 //! it.
 
+use std::sync::Arc;
+
 use catena_app::audit::note_change;
 use catena_data::{Admission, Database, OpenError, row};
 use catena_middleware::{
@@ -10,6 +12,7 @@ use catena_middleware::{
 
 use super::{
     USER_NOT_FOUND, cursor,
+    id_counter::IdCounter,
     kv_table::KvTable,
     queries,
     sql_table::{SqlTable, TABLES},
@@ -62,6 +65,7 @@ pub struct UserStore {
     database: Database,
     admission: Admission,
     age_min: u8,
+    ids: Arc<IdCounter>,
 }
 
 /// Calls a method of the table that the database has, if this instance may serve.
@@ -70,7 +74,10 @@ macro_rules! call_table {
         $users.admission.admit().await?;
         let trace = $users.database.trace(queries::$statement);
         let result = match $users.database.store() {
-            Some(store) => store.limited(KvTable(store).$method($($argument),*)).await,
+            Some(store) => {
+                let table = KvTable { store, ids: &$users.ids };
+                store.limited(table.$method($($argument),*)).await
+            }
             None => SqlTable(&$users.database).$method($($argument),*).await,
         };
         trace.finish(&result);
@@ -94,6 +101,7 @@ impl UserStore {
             database,
             admission,
             age_min,
+            ids: Arc::default(),
         }
     }
 
@@ -104,6 +112,14 @@ impl UserStore {
 
     pub(super) fn admission(&self) -> &Admission {
         &self.admission
+    }
+
+    /// Makes a later deletion of the users in the store noticeable, even if nobody signs up until then.
+    pub(super) async fn protect_ids(&self) -> Result<()> {
+        match self.database.store() {
+            Some(store) => store.limited(self.ids.mark_existing(store)).await,
+            None => Ok(()),
+        }
     }
 
     /// Creates a user.

@@ -5,14 +5,15 @@ use std::{sync::Arc, time::Duration};
 use catena_api::user::{DeleteUserRequest, PatchUserRequest, users_server::Users};
 use catena_client::{Kv, Remote, pb::CompactionRequest, request};
 use catena_services::user::check_database_url;
-use framework::{Cluster, Setup, Target};
+use framework::{Cluster, Setup, Target, wait_until};
 use futures_util::future::join_all;
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use tonic::{Code, Request};
 
 use super::instance::{UserInstance, app};
 use crate::{
     fixture::{
-        Options, TestGateway, Transport,
+        Options, STEP_TIMEOUT, TestGateway, Transport,
         http_client::{Client, Version},
         start_store,
     },
@@ -151,4 +152,81 @@ fn urls_are_checked_without_opening_the_database() {
     ] {
         assert!(check_database_url(url).unwrap_err().contains(expected));
     }
+}
+
+/// Y10.
+#[tokio::test]
+async fn no_id_is_given_twice_across_deletions_compactions_and_restarts() {
+    let (_store, kv) = start_store().await;
+    for seed in 0..12 {
+        let mut random = StdRng::seed_from_u64(seed);
+        let open = async || UserInstance::open_in(app(&kv, &format!("n{seed}")), "store:").await;
+        let mut instances = [open().await, open().await];
+        let mut last_id = 0;
+        let mut is_deleted = false;
+
+        for _ in 0..12 {
+            match random.random_range(0..4) {
+                0 => {
+                    let deleted = kv.delete_range(request::delete_prefix("")).await.unwrap();
+                    let compaction = CompactionRequest {
+                        revision: deleted.header.unwrap().revision,
+                        physical: false,
+                    };
+                    let _may_be_compacted_already = kv.compact(compaction).await;
+                    is_deleted = last_id > 0;
+                }
+                1 => instances[random.random_range(0..2)] = open().await,
+                _ => {
+                    let created =
+                        join_all(instances.iter().map(|instance| instance.create(""))).await;
+                    let mut ids = Vec::from_iter(created.iter().flatten().map(|user| user.id));
+                    ids.sort_unstable();
+                    if is_deleted {
+                        assert!(ids.is_empty(), "seed {seed}: {created:?}");
+                    } else {
+                        assert_eq!(ids, [last_id + 1, last_id + 2], "seed {seed}: {created:?}");
+                        last_id += 2;
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Y10.
+#[tokio::test]
+async fn counter_of_an_earlier_release_is_protected_until_the_printed_command() {
+    const COUNTER: &str = "/users/v1/default/last-id";
+    let (_store, kv) = start_store().await;
+    kv.put(request::put(COUNTER, "")).await.unwrap();
+
+    let instance = UserInstance::open(&kv, "store:").await;
+    let has_marker = async || {
+        let leases = kv.leases().await.ok()?.leases;
+        leases
+            .into_iter()
+            .find(|lease| lease.id >> 32 == 0x7573_6572)
+    };
+    wait_until("the marker exists", STEP_TIMEOUT, has_marker)
+        .await
+        .unwrap();
+
+    kv.delete_range(request::delete(COUNTER)).await.unwrap();
+    let refusal = instance.create("").await.unwrap_err();
+    assert_eq!(refusal.code(), Code::Unavailable);
+    assert!(
+        refusal.message().contains(&format!("put {COUNTER} ''")),
+        "{refusal}"
+    );
+
+    kv.put(request::put(COUNTER, "being recovered"))
+        .await
+        .unwrap();
+    assert_eq!(
+        instance.create("").await.unwrap_err().code(),
+        Code::Unavailable
+    );
+    kv.put(request::put(COUNTER, "")).await.unwrap();
+    assert_eq!(instance.create("").await.unwrap().id, 3);
 }
