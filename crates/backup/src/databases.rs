@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     os::unix::fs::MetadataExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use catena_app::{
@@ -15,7 +15,9 @@ use catena_app::{
     module::{Module, Placement, QUEUE_URL, Values},
 };
 use catena_client::{Result, request};
-use catena_data::{DatabaseKeys, boot_id, sqlite_file};
+use catena_data::{DatabaseKeys, Progress, boot_id, sqlite_file};
+
+use crate::sqlite;
 
 /// The end of a queue's name in the store, after the name of its services.
 const QUEUE_SUFFIX: &str = ".queue";
@@ -161,6 +163,9 @@ pub(crate) struct Databases {
     pub(crate) not_covered: Vec<String>,
     /// The databases that running instances use.
     claimed: BTreeSet<String>,
+    /// The newest states of the SQLite files, and the namespace of their services.
+    progress: BTreeMap<String, Progress>,
+    namespace: String,
 }
 
 impl Databases {
@@ -171,11 +176,19 @@ impl Databases {
     pub(crate) async fn read(app: &App, modules: &[&'static dyn Module]) -> Result<Self> {
         let prefix = Self::prefix(app.namespace());
         let found = app.kv().range(request::get_prefix(prefix.clone())).await?;
-        Ok(Self::of_keys(
-            found.kvs.iter().map(|kv| kv.key()),
-            &prefix,
-            modules,
-        ))
+        let mut databases = Self::of_keys(found.kvs.iter().map(|kv| kv.key()), &prefix, modules);
+
+        databases.namespace = app.namespace().to_owned();
+        for pair in &found.kvs {
+            let key = pair.key();
+            let name = String::from_utf8_lossy(&key[prefix.len()..]);
+            if let Some(service) = DatabaseKeys::service_of_progress(&name)
+                && let Some(progress) = Progress::parse(&pair.value())
+            {
+                databases.progress.insert(service.to_owned(), progress);
+            }
+        }
+        Ok(databases)
     }
 
     pub(crate) fn of_keys(
@@ -230,6 +243,32 @@ impl Databases {
             .iter()
             .filter_map(|database| database.path.as_ref());
         paths.find(|path| fs::metadata(path).is_ok_and(|file| file.ino().to_string() == inode))
+    }
+
+    /// Whether a file is an earlier state of the service's database. A backup of it would pass for the newest.
+    pub(crate) async fn is_old(&self, service: &str, path: &Path) -> anyhow::Result<bool> {
+        let Some(progress) = self.progress.get(service) else {
+            return Ok(false);
+        };
+        let token = sqlite::token(path).await?.unwrap_or_default();
+        let number = sqlite::progress(path, &self.namespace, service).await?;
+        Ok(progress.is_ahead_of(&token, number))
+    }
+
+    /// The services that do not run, and whose file on this machine [is old](Self::is_old).
+    pub(crate) async fn old_among(&self, configured: &[Configured]) -> Vec<String> {
+        let mut old = Vec::new();
+        for database in configured {
+            let service = database.service();
+            // The next backup reports a file that cannot be read.
+            if let Some(path) = &database.path
+                && !self.claimed.contains(&service)
+                && self.is_old(&service, path).await.unwrap_or(false)
+            {
+                old.push(service);
+            }
+        }
+        old
     }
 
     /// Whether the backup services together can save all required databases.

@@ -9,7 +9,7 @@ use catena_collector::{
 use catena_util::now_ms;
 use tokio::time::timeout;
 
-use crate::records::{Deletion, Records, Reports, SERVICE, Schedule};
+use crate::records::{Deletion, Instance, Records, Reports, SERVICE, Schedule};
 
 /// A backup that is due may take a quarter of the interval, within these limits.
 const DELAY_MS_MIN: i64 = 30_000;
@@ -57,7 +57,8 @@ impl CheckSource for Records {
     async fn databases_on(&self, host: &str) -> catena_client::Result<Vec<String>> {
         let instances = self.read().await?.instances.into_values();
         let on_host = instances.filter(|instance| instance.machine == host);
-        Ok(on_host.flat_map(|instance| instance.databases).collect())
+        let lists = on_host.flat_map(|instance| [instance.databases, instance.old_databases]);
+        Ok(lists.flatten().collect())
     }
 }
 
@@ -99,10 +100,33 @@ fn checks(reports: &Reports, now_ms: i64) -> Vec<Check> {
         Some(schedule) => check_last(reports, schedule, now_ms),
         None => check_without_schedule(reports),
     });
+    let instances = reports.instances.values();
+    checks.extend(instances.filter_map(|instance| check_old_databases(reports, instance)));
 
     // The last check for an alert counts. The sort is stable, so a critical failure stays last.
     checks.sort_by_key(|check| check.state);
     checks
+}
+
+/// An old file does no harm if the database has moved to another machine.
+fn check_old_databases(reports: &Reports, instance: &Instance) -> Option<Check> {
+    let mut old = instance.old_databases.clone();
+    for other in reports.instances.values() {
+        old.retain(|service| !other.databases.contains(service));
+    }
+    if old.is_empty() {
+        return None;
+    }
+
+    let detail = format!(
+        "these SQLite databases lack their latest changes, and are neither served nor saved: {}",
+        old.join(", ")
+    );
+    let advice = "stop Catena on this machine, and run `catena backup restore --databases-only` with \
+                  the last complete backup of another machine. To use the files as they are, run the \
+                  commands `catena ctl database use` in this machine's log";
+    let check = Check::of_alert(AlertKind::Backup, (SERVICE, &instance.machine), detail);
+    Some(check.with(State::Failure, advice).critical())
 }
 
 fn check_without_schedule(reports: &Reports) -> Check {
@@ -180,7 +204,7 @@ fn unknown(cause: &str) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::{Instance, Problem};
+    use crate::records::Problem;
 
     const MINUTE_MS: i64 = 60_000;
 
@@ -232,6 +256,17 @@ mod tests {
             assert_eq!(check.state, state, "{check:?}");
             assert!(check.detail.contains(detail), "{check:?}");
         }
+    }
+
+    #[test]
+    fn old_database_fails_unless_another_machine_has_the_present_one() {
+        let mut reports = reports(&["a", "b"]);
+        let worst = |reports: &Reports| checks(reports, 0).pop().unwrap().state;
+
+        reports.instances.get_mut("0").unwrap().old_databases = vec!["user".to_owned()];
+        assert_eq!(worst(&reports), State::Failure);
+        reports.instances.get_mut("1").unwrap().databases = vec!["user".to_owned()];
+        assert_eq!(worst(&reports), State::Ok);
     }
 
     #[test]

@@ -60,6 +60,9 @@ pub(crate) struct Instance {
     pub(crate) interval_ms: Option<i64>,
     /// The services whose SQLite databases it can save.
     pub(crate) databases: Vec<String>,
+    /// The services of whose SQLite databases it has only an earlier state.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) old_databases: Vec<String>,
     /// The size of each backup that it has.
     pub(crate) files: BTreeMap<String, u64>,
     /// The revision of the store in each of them.

@@ -156,6 +156,7 @@ impl Sources<'_> {
                 ));
             } else if let Some(path) = self.databases.find(service, self.configured)
                 && sqlite::token(path).await?.as_deref() == self.databases.token(service)
+                && !self.databases.is_old(service, path).await?
             {
                 files.push((name.clone(), path.clone()));
             } else {

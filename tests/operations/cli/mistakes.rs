@@ -3,7 +3,7 @@
 use std::{fs, path::Path, process::Command, thread};
 
 use catena_key_roots::ROOTS;
-use framework::{free_port, http_request_with};
+use framework::{copy_dir, free_port, http_request_with};
 
 use crate::{
     RunningProgram, STEP_TIMEOUT, catena,
@@ -244,6 +244,66 @@ async fn create_user(gateway: &str) -> Result<i64, Option<u16>> {
     let response = response.map_err(|_no_response| None)?;
     let created = serde_json::from_str::<serde_json::Value>(&response.body).unwrap_or_default();
     created["data"]["id"].as_i64().ok_or(Some(response.status))
+}
+
+/// D6.
+#[test]
+fn old_database_is_not_saved_and_a_restore_repairs_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let _member = member.start(&[]);
+    let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
+    let status = || output(&mut command(&member, dir.path(), "status"));
+    let progress = || run("etcdctl get /databases/v1/default/user/progress");
+
+    let settings = format!(
+        "user backup --user-listen 127.0.0.1:0 --backup-listen 127.0.0.1:{} --backup-interval off \
+         --backup-reserve 1MiB --state-dir state",
+        free_port()
+    );
+    let start = || {
+        RunningProgram::start(&mut command(
+            &member,
+            dir.path(),
+            &format!("run {settings}"),
+        ))
+    };
+    let stop = |mut services: RunningProgram| {
+        services.signal("TERM");
+        services.wait();
+    };
+    let serve_and_save = |file: &str| {
+        let earlier = progress();
+        let services = start();
+        wait_until("the database is served", || progress() != earlier);
+        wait_until("the backup service has the database", || {
+            run("etcdctl get /observe/v1/ --prefix").contains(r#""databases":["user"]"#)
+        });
+        assert!(run(&format!("backup {file}")).contains("users.db"));
+        stop(services);
+    };
+
+    let [state, snapshot] = ["state", "snapshot"].map(|name| dir.path().join(name));
+    serve_and_save("first.tar.gz");
+    copy_dir(&state, &snapshot).unwrap();
+    serve_and_save("second.tar.gz");
+    // As on a disk that is put back, the file keeps its inode.
+    copy_dir(&snapshot, &state).unwrap();
+
+    let services = start();
+    wait_until("the status names the database", || {
+        String::from_utf8_lossy(&status().stdout).contains("neither served nor saved: user")
+    });
+    assert!(!status().status.success());
+    let backup = output(&mut command(&member, dir.path(), "backup lacking.tar.gz"));
+    assert!(stderr(&backup).contains("INCOMPLETE"), "{backup:?}");
+    stop(services);
+
+    // A restore is a decision, so even a backup that lacks changes is served.
+    run(&format!(
+        "backup restore first.tar.gz {settings} --databases-only"
+    ));
+    serve_and_save("third.tar.gz");
 }
 
 #[test]

@@ -238,13 +238,18 @@ async fn has_counted_further(store: &dyn Kv, counter: &Change) -> Result<bool> {
 
 /// Whether the store has any identity for the service in this key.
 async fn has_database(store: &dyn Kv, key: &[u8]) -> Result<bool> {
-    let service_in = |key: &[u8]| Some(DatabaseKeys::split_key(Key::of(key).name)?.0.to_owned());
-    let all = request::get_prefix(Databases::prefix(Key::of(key).namespace));
-    let (found, service) = (store.range(all).await?, service_in(key));
-    Ok(found
-        .kvs
+    let service_in = |name: &str| Some(DatabaseKeys::split_key(name)?.0.to_owned());
+    let Key {
+        namespace, name, ..
+    } = Key::of(key);
+    let service = service_in(name).or(DatabaseKeys::service_of_progress(name).map(str::to_owned));
+
+    let all = request::get_prefix(Databases::prefix(namespace));
+    let found = store.range(all).await?.kvs;
+    let mut services = found
         .iter()
-        .any(|pair| service_in(&pair.key()) == service))
+        .map(|pair| service_in(Key::of(&pair.key()).name));
+    Ok(service.is_some() && services.any(|other| other == service))
 }
 
 pub(super) fn shown(bytes: &[u8]) -> String {

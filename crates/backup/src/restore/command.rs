@@ -244,15 +244,17 @@ fn stage_files(
         let users = configured
             .iter()
             .filter(|database| database.path.as_ref() == Some(path));
+        let users = Vec::from_iter(users.map(Configured::service));
         let replacing = if backup.restores_store {
-            Vec::new()
+            &[]
         } else {
-            users.map(Configured::service).collect()
+            &users[..]
         };
 
         let unpacked = backup.dir.join(name);
         let dir = create_parent(path)?;
-        sqlite::mark_as_restored(&unpacked, backup.namespace, &replacing)?;
+        sqlite::mark_as_restored(&unpacked, backup.namespace, replacing)?;
+        sqlite::reset_progress(&unpacked, backup.namespace, &users)?;
         let work = work_folder(&dir)?;
         let copied = copy_for_owner(&unpacked, &work.path().join(name), &dir);
         copied.with_context(|| format!("cannot write to {}", dir.display()))?;

@@ -9,9 +9,9 @@ use tokio::time::{Instant, timeout_at};
 use super::Check;
 use crate::alerts::AlertKind;
 
-const RESTORE_DATABASES: &str = ". Unless they were restored since, the databases lack their later \
-    changes: stop this machine at once, and run `catena backup restore --databases-only` with a backup \
-    from before its return. That drops the changes since the return";
+const RESTORE_DATABASES: &str = ". A service refuses a database that lacks its latest changes. In that \
+    case, stop this machine, and run `catena backup restore --databases-only` with the last complete \
+    backup of another machine";
 
 /// The checks that a service declares. They run in other processes, also while the service is down.
 #[tonic::async_trait]

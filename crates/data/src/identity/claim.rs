@@ -6,6 +6,7 @@
 //! | nothing | accepted, unless other instances claim another database |
 //! | another token | refused |
 //! | this token at another location | accepted if the file has moved, and refused if it is a copy |
+//! | a later state of this file | refused |
 //!
 //! A file has moved if no instance uses the other location. Instances that have crashed leave their
 //! claims behind, so the claimant waits until these claims expire, or show a sign of life.
@@ -18,6 +19,7 @@ use catena_client::{
     request::{self, Operation},
     slow_store::{grant_once, new_lease_id},
 };
+use catena_middleware::error::Error;
 use tokio::time::sleep;
 
 use super::{
@@ -25,6 +27,7 @@ use super::{
     copies::CopyCheck,
     keys::{Entry, Snapshot},
     other_store::OtherStore,
+    progress::ProgressCheck,
     record::{ANY_KAFKA, Record, token_of},
     restored::Restored,
 };
@@ -44,6 +47,10 @@ pub(super) enum Answer {
     Copy,
     /// Instances with another store use this database.
     OtherStore,
+    /// The file lacks changes that it has had.
+    Old,
+    /// The file cannot tell whether it is old.
+    Unreadable(Error),
     Refused,
 }
 
@@ -64,6 +71,10 @@ pub(super) struct Claimant {
     pub(super) other_store: Option<OtherStore>,
     /// For a file that a restore has created, until its first claim.
     pub(super) restored: Option<Restored>,
+    /// For an SQLite file.
+    pub(super) progress: Option<ProgressCheck>,
+    /// Whether the file must be compared with the store before it is served.
+    pub(super) may_be_old: bool,
     identity: String,
     is_in_memory: bool,
     /// Whether the store is a member in this process.
@@ -83,6 +94,8 @@ impl Claimant {
             copies: None,
             other_store: None,
             restored: None,
+            progress: None,
+            may_be_old: false,
             identity: record.identity.clone(),
             is_in_memory: record.is_in_memory,
             is_embedded,
@@ -106,6 +119,14 @@ impl Claimant {
             let snapshot = self.keys.read().await?;
             if let Some(answer) = self.objection(&snapshot, needs_command).await? {
                 return Ok(answer);
+            }
+
+            if let Some(progress) = &self.progress {
+                match progress.is_old(&snapshot).await {
+                    Ok(false) => self.may_be_old = false,
+                    Ok(true) => return Ok(Answer::Old),
+                    Err(error) => return Ok(Answer::Unreadable(error)),
+                }
             }
 
             match self.check_copies(&snapshot).await? {
@@ -185,7 +206,14 @@ impl Claimant {
                 sleep(WATCH_RETRY_PAUSE).await;
             }
         };
+        let file_is_old = async {
+            match &self.progress {
+                Some(progress) => Box::pin(progress.keep_raising()).await,
+                None => pending().await,
+            }
+        };
         tokio::select! {
+            () = file_is_old => {}
             () = answer_copies => {}
             () = keys_are_deleted => {}
             _ = session.lost() => {}

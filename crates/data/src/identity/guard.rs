@@ -12,6 +12,9 @@
 //!
 //! The last row lets a process run without any store. A store that has no quorum yet is different:
 //! its other members are starting, each possibly with a new database of its own.
+//!
+//! An embedded member whose machine has returned with an old disk answers only after it has caught up.
+//! So after a restart of the machine, an SQLite file beside such a member waits for the store.
 
 use std::time::Duration;
 
@@ -33,6 +36,7 @@ use super::{
     claim::{Answer, Claimant},
     copies::CopyCheck,
     other_store::OtherStore,
+    progress::ProgressCheck,
     record::{Record, Verdict, token_of},
     restored::Restored,
 };
@@ -148,6 +152,10 @@ impl IdentityGuard {
         claimant.copies = CopyCheck::new(database);
         claimant.other_store = OtherStore::new(database, claimant.keys.owner());
         claimant.restored = Restored::find(&patient, &claimant.keys).boxed().await;
+        claimant.progress = ProgressCheck::new(database, &claimant.keys, &record.identity);
+        if is_embedded && let Some(progress) = &claimant.progress {
+            claimant.may_be_old = progress.has_moved().boxed().await.map_err(load_error)?;
+        }
 
         let (state, database) = (watch::Sender::new(State::Pending), Some(database.clone()));
         let admission = Admission(state.subscribe());
@@ -272,6 +280,11 @@ impl ClaimTask {
                 Ok(Answer::Undecided) => drop(self.state.send_replace(State::Undecided)),
                 Ok(Answer::Copy) => self.set_refused(&self.copy_refusal()),
                 Ok(Answer::OtherStore) => self.set_refused(&self.other_store_refusal()),
+                Ok(Answer::Old) => self.set_refused(&self.old_file_refusal()),
+                Ok(Answer::Unreadable(error)) => {
+                    let cause = error.message();
+                    self.set_refused(&format!("cannot read the table catena_progress: {cause}"));
+                }
                 Ok(Answer::Refused) => self.refuse().await,
                 Err(error) => self.continue_without_verdict(&error),
             }
@@ -327,6 +340,19 @@ impl ClaimTask {
         )
     }
 
+    fn old_file_refusal(&self) -> String {
+        let DatabaseKeys {
+            namespace, service, ..
+        } = &self.claimant.keys;
+        format!(
+            "the SQLite file of {service} ({}) lacks its latest changes, so it is an old copy, or its \
+             disk was put back: stop this process, and run `catena backup restore --databases-only` \
+             with the newest complete backup. To use the file as it is, run \
+             `catena ctl database use {service} {} --namespace {namespace}`",
+            self.flag, self.record.identity
+        )
+    }
+
     fn refusal(&self) -> String {
         let (keys, flag) = (&self.claimant.keys, self.flag);
         let (namespace, service, identity) =
@@ -366,7 +392,7 @@ impl ClaimTask {
         }
 
         let is_serving = match self.record.verdict {
-            _ if self.record.needs_command() => false,
+            _ if self.record.needs_command() || self.claimant.may_be_old => false,
             Some(verdict) => verdict == Verdict::Confirmed,
             None => matches!(error, StoreError::Unreachable(_)),
         };

@@ -11,7 +11,10 @@ use catena_client::{
     request::{self, Operation},
 };
 
-use super::record::token_of;
+use super::{Progress, record::token_of};
+
+/// The name of the key with the [`Progress`].
+const PROGRESS: &str = "progress";
 
 /// How many replaced databases the store remembers. A queue that has missed more needs an operator.
 const EARLIER_TOKENS_MAX: usize = 8;
@@ -44,11 +47,12 @@ pub enum Replacement {
 
 /// The keys at one revision.
 pub(super) struct Snapshot {
-    revision: i64,
+    pub(super) revision: i64,
     /// The member of the store that has answered.
     pub(super) member: u64,
     pub(super) remembered: Option<Entry>,
     pub(super) claims: Vec<Entry>,
+    pub(super) progress: Option<Progress>,
 }
 
 pub(super) struct Entry {
@@ -77,7 +81,8 @@ impl DatabaseKeys {
         }
     }
 
-    /// Makes the store remember this identity, instead of that of the service's present database.
+    /// Makes the store remember this identity, instead of that of the service's present database. An
+    /// earlier state of an SQLite file is then accepted too.
     pub async fn replace(&self, identity: &str) -> Result<Replacement> {
         loop {
             let snapshot = self.read().await?;
@@ -110,6 +115,11 @@ impl DatabaseKeys {
         Some((service, identity, rest))
     }
 
+    /// The `service` of [`new`](Self::new), if a key below `/databases/v1/NAMESPACE/` has its [`Progress`].
+    pub fn service_of_progress(key: &str) -> Option<&str> {
+        key.strip_suffix(PROGRESS)?.strip_suffix(['/', ':'])
+    }
+
     /// The keys of a further shard of this service.
     pub(crate) fn of_shard(&self, index: usize) -> Self {
         let name = format!("{}/shard{}", self.service, index + 1);
@@ -127,7 +137,10 @@ impl DatabaseKeys {
         let mut shards = BTreeMap::new();
         for pair in &found.kvs {
             let pair = pair.view();
-            if let Some(index) = index_in(&String::from_utf8_lossy(&pair.key)) {
+            // An earlier release leaves the progress behind when it forgets a shard.
+            if let Some(index) = index_in(&String::from_utf8_lossy(&pair.key))
+                && !pair.key.ends_with(PROGRESS.as_bytes())
+            {
                 *shards.entry(index).or_insert(false) |= pair.lease != 0;
             }
         }
@@ -194,6 +207,10 @@ impl DatabaseKeys {
         self.key(identity, "remembered")
     }
 
+    fn progress_key(&self) -> String {
+        self.prefix() + PROGRESS
+    }
+
     pub(super) async fn watch_deletions(&self) -> Result<Watcher> {
         let request = WatchCreateRequest {
             filters: vec![FilterType::Noput.into()],
@@ -222,30 +239,27 @@ impl DatabaseKeys {
         });
 
         let (claims, mut lasting): (Vec<_>, Vec<_>) = entries.partition(|it| it.lease != 0);
+        let progress_key = self.progress_key();
+        let progress = found.kvs.iter().find(|pair| pair.key() == progress_key);
         let header = found.header.unwrap_or_default();
         Ok(Snapshot {
             revision: header.revision,
             member: header.member_id,
             remembered: lasting.pop(),
             claims,
+            progress: progress.and_then(|pair| Progress::parse(&pair.value())),
         })
     }
 
-    /// Remembers an identity or none, and writes `claim`. Returns `false`, and does nothing, if a key
-    /// has been written since the snapshot.
+    /// Remembers an identity or none, and writes `claim`. Without a claim, it forgets the progress.
+    /// Returns `false`, and does nothing, if a key has been written since the snapshot.
     pub(super) async fn remember(
         &self,
         snapshot: &Snapshot,
         identity: Option<&str>,
         claim: Option<RequestOp>,
     ) -> Result<bool> {
-        let (prefix, key) = (self.prefix(), identity.map(|it| self.remembered_key(it)));
-        let is_unchanged = Compare {
-            result: CompareResult::Less.into(),
-            range_end: request::prefix_end(prefix.as_bytes()),
-            ..request::modified_at(prefix, snapshot.revision + 1)
-        };
-
+        let key = identity.map(|it| self.remembered_key(it));
         let replaced = snapshot
             .remembered
             .as_ref()
@@ -262,12 +276,36 @@ impl DatabaseKeys {
         let writes = [
             forget,
             key.map(|key| request::put(key, earlier).op()),
-            claim,
+            claim.or_else(|| Some(request::delete(self.progress_key()).op())),
         ];
+        self.write_if_unchanged(snapshot, writes.into_iter().flatten().collect())
+            .await
+    }
 
+    /// Returns `false`, and does nothing, if a key has been written since the snapshot.
+    pub(super) async fn put_progress(
+        &self,
+        snapshot: &Snapshot,
+        progress: &Progress,
+    ) -> Result<bool> {
+        let put = request::put(self.progress_key(), progress.to_string());
+        self.write_if_unchanged(snapshot, vec![put.op()]).await
+    }
+
+    async fn write_if_unchanged(
+        &self,
+        snapshot: &Snapshot,
+        writes: Vec<RequestOp>,
+    ) -> Result<bool> {
+        let prefix = self.prefix();
+        let is_unchanged = Compare {
+            result: CompareResult::Less.into(),
+            range_end: request::prefix_end(prefix.as_bytes()),
+            ..request::modified_at(prefix, snapshot.revision + 1)
+        };
         let txn = TxnRequest {
             compare: vec![is_unchanged],
-            success: writes.into_iter().flatten().collect(),
+            success: writes,
             ..TxnRequest::default()
         };
         Ok(self.kv.txn(txn).await?.succeeded)

@@ -21,18 +21,20 @@
 //! accept these keys.
 //!
 //! `claim.rs` decides whether a claim is accepted. `guard.rs` decides whether an instance serves, also
-//! while the store is down. `copies.rs` finds copies of databases on servers, and `other_store.rs`
-//! finds instances that use the database with another store.
+//! while the store is down. `copies.rs` finds copies of databases on servers, `progress.rs` finds earlier
+//! states of SQLite files, and `other_store.rs` finds instances that use the database with another store.
 
 mod claim;
 mod copies;
 mod guard;
 mod keys;
 mod other_store;
+mod progress;
 mod record;
 mod restored;
 
 pub use guard::{Admission, IdentityGuard};
 pub use keys::{DatabaseKeys, Replacement};
+pub use progress::Progress;
 pub use record::boot_id;
 pub(crate) use record::{file_location, token};

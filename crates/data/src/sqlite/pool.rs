@@ -13,7 +13,7 @@ use std::{
 use catena_util::task::spawn_blocking;
 use tokio::{
     runtime::Handle,
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::timeout,
 };
 
@@ -30,6 +30,7 @@ struct PoolInner {
     permits: Arc<Semaphore>,
     /// The last connection is reused first, because its caches are warm.
     idle: Mutex<Vec<OpenConnection>>,
+    changes: watch::Sender<()>,
 }
 
 /// A connection in use. It is empty while another thread runs its statement.
@@ -52,12 +53,18 @@ impl SqlitePool {
             connections_max,
             permits: Arc::new(Semaphore::new(connections_max as usize)),
             idle: Mutex::default(),
+            changes: watch::Sender::new(()),
         }))
     }
 
     /// The path of the database file.
     pub(crate) fn path(&self) -> &Path {
         &self.0.location.path
+    }
+
+    /// Is notified when a statement of this pool has changed rows, before its transaction commits.
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.0.changes.subscribe()
     }
 
     /// Returns an idle connection, or opens one. Fails if all connections are in use for longer
@@ -148,7 +155,11 @@ impl Loan {
     fn run(&mut self, statement: &Statement, deadline: Instant) -> sqlx::Result<Outcome> {
         let open = self.open.as_mut().ok_or(sqlx::Error::PoolClosed)?;
         let open = open.get_mut().unwrap_or_else(PoisonError::into_inner);
-        open.run(statement, deadline).map_err(convert)
+        let outcome = open.run(statement, deadline).map_err(convert)?;
+        if outcome.changed > 0 {
+            self.pool.changes.send_replace(());
+        }
+        Ok(outcome)
     }
 }
 

@@ -76,7 +76,9 @@ impl Chain {
     }
 
     async fn for_each_table(&self, service: Service, statements: impl Fn(&str) -> String) {
-        let list = "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%' AND name NOT LIKE 'backup%'";
+        // With its present progress, a restored file is served without a command, like a database on a server.
+        let list = "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%' AND name NOT LIKE 'backup%'
+            AND name != 'catena_progress'";
         let tables: Vec<(String,)> = self.rows(service, list).await;
         let script = Vec::from_iter(tables.iter().map(|(table,)| statements(table)));
         self.execute(service, &script.join(";")).await;

@@ -5,12 +5,13 @@ use std::{fs, sync::Arc};
 use catena_api::user::{GetUserRequest, users_client::UsersClient};
 use catena_app::{
     App, Language, Settings,
-    data::{DatabaseKeys, Replacement},
+    data::{DatabaseKeys, Progress, Replacement},
 };
 use catena_client::{Kv, Remote, request};
 use catena_middleware::serve::{ConnectionLimits, serve};
 use framework::{free_port, wait_until};
 use futures_util::future::join_all;
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use sqlx::{Connection, SqliteConnection};
 use tempfile::{TempDir, tempdir};
 use tonic::Code;
@@ -18,7 +19,7 @@ use tonic::Code;
 use super::instance::{UserInstance, app};
 use crate::fixture::{STEP_TIMEOUT, channel, loopback, start_store};
 
-const REFUSAL: &str = "use another database";
+const REFUSAL: &str = "catena ctl database use";
 
 fn sqlite(directory: &TempDir, name: &str) -> String {
     format!("sqlite:{}", directory.path().join(name).display())
@@ -155,6 +156,78 @@ async fn a_moved_file_is_served_after_a_stop_and_after_a_crash() {
     drop(open("b").await);
     copy(&directory, "b", "c");
     assert_eq!(open("c").await.list().await.unwrap().len(), 1);
+}
+
+/// The number that the store has for the user service's file.
+async fn progress(kv: &Arc<dyn Kv>) -> Option<i64> {
+    let found = kv
+        .range(request::get("/databases/v1/default/user/progress"))
+        .await
+        .unwrap();
+    Some(Progress::parse(&found.kvs.first()?.value())?.number)
+}
+
+async fn wait_for_progress(kv: &Arc<dyn Kv>, earlier: Option<i64>) {
+    let has_risen = async || (progress(kv).await > earlier).then_some(());
+    wait_until("the number rises", STEP_TIMEOUT, has_risen)
+        .await
+        .unwrap();
+}
+
+/// D6.
+#[tokio::test]
+async fn only_the_newest_state_of_a_file_is_served_without_a_command() {
+    let (_store, kv) = start_store().await;
+    let directory = tempdir().unwrap();
+    let mut random = StdRng::seed_from_u64(6);
+
+    // Each round continues a copy of an earlier round's file, which may be on an abandoned branch.
+    for round in 0..16_u32 {
+        let steps_back = random.random_range(1..=3).min(round);
+        if round > 0 {
+            copy(
+                &directory,
+                &(round - steps_back).to_string(),
+                &round.to_string(),
+            );
+        }
+        let earlier = progress(&kv).await;
+        let instance = UserInstance::open(&kv, &sqlite(&directory, &round.to_string())).await;
+
+        let is_newest = steps_back <= 1;
+        assert_eq!(is_accepted(&instance).await, is_newest, "round {round}");
+        if !is_newest {
+            assert!(instance.create("").await.is_err());
+            run_printed_command(&kv, &instance).await;
+            wait_for_service(&instance).await;
+        }
+        wait_for_progress(&kv, earlier).await;
+        instance.service.close().await;
+    }
+}
+
+/// D6.
+#[tokio::test]
+async fn snapshot_of_a_running_instance_is_refused_after_a_later_write() {
+    let (_store, kv) = start_store().await;
+    let directory = tempdir().unwrap();
+    let original = UserInstance::open(&kv, &sqlite(&directory, "a")).await;
+    wait_for_progress(&kv, None).await;
+    let earlier = progress(&kv).await;
+    copy(&directory, "a", "snapshot");
+
+    original.create("").await.unwrap();
+    wait_for_progress(&kv, earlier).await;
+    original.service.close().await;
+
+    copy(&directory, "snapshot", "a");
+    let returned = UserInstance::open(&kv, &sqlite(&directory, "a")).await;
+    assert!(!is_accepted(&returned).await);
+    let refusal = returned.create("").await.unwrap_err();
+    assert!(
+        refusal.message().contains("lacks its latest changes"),
+        "{refusal}"
+    );
 }
 
 #[tokio::test]

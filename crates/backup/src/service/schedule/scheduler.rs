@@ -232,8 +232,13 @@ impl Scheduler {
 
     /// Updates the record of this instance, and writes it to the store if it has changed.
     async fn publish(&mut self, databases: &Databases, lease: i64) -> Result<()> {
-        let is_here = |service: &&String| databases.find(service, &self.saver.configured).is_some();
+        let configured = &self.saver.configured;
+        let old = databases.old_among(configured).await;
+        let is_here = |service: &&String| {
+            databases.find(service, configured).is_some() && !old.contains(service)
+        };
         self.own.databases = databases.required.keys().filter(is_here).cloned().collect();
+        self.own.old_databases = old;
         self.own.files = self.saver.directory.list();
         self.own.revisions = self.revisions();
         self.own.uploaded.clone_from(&self.uploads.uploaded);

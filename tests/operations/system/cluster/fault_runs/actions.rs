@@ -12,6 +12,9 @@ use crate::cluster::site::CURL;
 
 const STATE_DIR: &str = "/var/lib/catena-member";
 
+const READ_PROGRESS: &str =
+    "catena etcdctl get /databases/v1/default/catena-order/progress --print-value-only";
+
 impl Run<'_> {
     /// The account or the client of this event.
     pub(super) fn name(&self) -> String {
@@ -97,15 +100,20 @@ impl Run<'_> {
             .push(("member-replace", host.to_owned()));
 
         if host == ORDERS_HOST {
-            let other = self.model.hosts.iter().find(|other| **other != host);
-            let other = other.context("no other machine")?;
-            self.command(&format!(
-                "scp root@{other}:{STATE_DIR}/backups/latest.tar.gz root@{host}:/var/tmp/backup.tar.gz \
-                 && ssh root@{host} 'cd /etc/catena-member && catena backup restore \
-                 /var/tmp/backup.tar.gz catena.toml --state-dir {STATE_DIR} --databases-only'"
-            ))?;
+            self.restore_databases(host)?;
         }
         self.systemctl(host, "start")
+    }
+
+    /// Gives a stopped machine the SQLite files of another machine's last backup.
+    fn restore_databases(&mut self, host: Host) -> Result<()> {
+        let other = self.model.hosts.iter().find(|other| **other != host);
+        let other = other.context("no other machine")?;
+        self.command(&format!(
+            "scp root@{other}:{STATE_DIR}/backups/latest.tar.gz root@{host}:/var/tmp/backup.tar.gz \
+             && ssh root@{host} 'cd /etc/catena-member && catena backup restore \
+             /var/tmp/backup.tar.gz catena.toml --state-dir {STATE_DIR} --databases-only'"
+        ))
     }
 
     async fn put_back_disk(&mut self, host: Host) -> Result<()> {
@@ -113,7 +121,12 @@ impl Run<'_> {
         self.command(&format!(
             "ssh root@{host} cp -a {STATE_DIR} {STATE_DIR}.old"
         ))?;
+        self.retry(&format!("{READ_PROGRESS} >progress")).await?;
         self.systemctl(host, "start")?;
+        if host == ORDERS_HOST {
+            self.retry(&format!("{READ_PROGRESS} | grep -vxFf progress"))
+                .await?;
+        }
         self.retry(&format!(
             "ETCDCTL_ENDPOINTS=https://{host}:2379 catena etcdctl put later x"
         ))
@@ -128,6 +141,9 @@ impl Run<'_> {
         if host == ORDERS_HOST {
             self.expect("old databases are named", Self::status_names_old_databases)
                 .await;
+            self.systemctl(host, "kill")?;
+            self.restore_databases(host)?;
+            self.systemctl(host, "start")?;
         }
         Ok(())
     }

@@ -106,7 +106,8 @@ impl Run<'_> {
     }
 
     pub(super) fn status_names_old_databases(&self) -> Result<()> {
-        let command = "catena status | grep 'SQLite databases: .*catena-order'";
+        let command = "catena status >report; grep 'SQLite databases: .*catena-order' report \
+            && grep 'neither served nor saved: .*catena-order' report";
         self.site.succeeds(command).map(drop)
     }
 
