@@ -13,19 +13,18 @@ use catena_app::{
     auth::{self, Account, Accounts, AuthSettings, ProgramTokens},
     module::{CONFIG_KEY_VARIABLE, parse, table},
 };
-use catena_client::{
-    Kv,
-    pb::TxnRequest,
-    request::{self, Operation},
-};
-use catena_key_roots::{backup_secret, shared_secrets};
+use catena_client::Kv;
 use catena_member_cli::server::shell_quoted;
 use catena_registry::config::Format;
 use catena_telemetry::log::timestamp;
 use catena_terminal::HiddenInput;
 use tokio::time::timeout;
 
-use super::{audit, private_file::create_private_file};
+use super::{
+    audit,
+    private_file::create_private_file,
+    secrets::{end_sessions, replace_secrets},
+};
 
 /// The variable for `--auth`. `CATENA_AUTH` would also apply to services that start in the same shell.
 pub const AUTH_VARIABLE: &str = "CATENA_CTL_AUTH";
@@ -321,72 +320,6 @@ async fn revoke_subjects(tokens: &ProgramTokens, subjects: &[String]) -> Result<
              with `application: true`"
         ));
     }
-    Ok(())
-}
-
-async fn replace_secrets(kv: &dyn Kv, namespace: &str) -> Result<()> {
-    keep_folder_in_bucket(kv, namespace)
-        .await
-        .context("cannot replace the secrets")?;
-
-    let mut replaced = 0;
-    for key in shared_secrets(namespace) {
-        let put_random = || request::put(key.clone(), format!("{:032x}", rand::random::<u128>()));
-        // A missing secret may have been deleted by mistake. An undo of that deletion would bring the
-        // old value back, unless the key was both created and replaced since.
-        let create = TxnRequest {
-            compare: vec![request::absent(key.clone())],
-            success: vec![put_random().op()],
-            failure: Vec::new(),
-        };
-        let failed = || format!("cannot replace {key}");
-        let was_missing = kv.txn(create).await.with_context(failed)?.succeeded;
-        kv.put(put_random()).await.with_context(failed)?;
-
-        if was_missing {
-            crate::print(&format!("{key}: created"));
-        } else {
-            crate::print(&format!("{key}: replaced"));
-            replaced += 1;
-        }
-    }
-
-    if replaced == 0 {
-        crate::print(&format!(
-            "the namespace {namespace} had no shared secret: check --namespace"
-        ));
-    } else {
-        crate::print(
-            "Catena's processes follow by themselves. If other programs send traces with the \
-             collector's key, give them the new one: `catena ctl trace key` prints it",
-        );
-    }
-    Ok(())
-}
-
-/// The name of the folder for backups is derived from the first value of the backup service's secret.
-async fn keep_folder_in_bucket(kv: &dyn Kv, namespace: &str) -> Result<()> {
-    let [secret, first_value] = backup_secret(namespace);
-    if let Some(found) = kv.range(request::get(secret)).await?.kvs.pop() {
-        let remember = TxnRequest {
-            compare: vec![request::absent(first_value.clone())],
-            success: vec![request::put(first_value, found.value()).op()],
-            failure: Vec::new(),
-        };
-        kv.txn(remember).await?;
-    }
-    Ok(())
-}
-
-/// Refresh tokens are random, so they outlast a new signing key.
-async fn end_sessions(kv: &dyn Kv, namespace: &str) -> Result<()> {
-    let all = request::delete_prefix(format!("/auth/v1/{namespace}/sessions/"));
-    let response = kv.delete_range(all).await;
-    let ended = response.context("cannot end the sessions")?.deleted;
-    crate::print(&format!(
-        "ended sessions: {ended}; their access tokens work until they expire, unless the signing \
-         key is replaced"
-    ));
     Ok(())
 }
 

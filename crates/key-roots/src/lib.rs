@@ -113,6 +113,7 @@ pub const ROOTS: [Root; 31] = [
         .with(&[
             ("accounts/", Kind::Account),
             ("revoked/", Kind::Revocation),
+            ("secrets-ids/", Kind::Revocation),
             ("tokens/", Kind::TokenRecord),
             ("visitor-key", Kind::SharedSecret),
         ]),

@@ -53,6 +53,7 @@ impl Mode {
             "enable-store-auth" => {
                 "the local store has no users; `catena cluster init` sets up a store with authentication"
             }
+            "secrets-id" => "`catena ctl auth replace-secrets` replaces the local store's secrets",
             "mesh-token" => {
                 "a token is for one service, and all services share a process; use `catena run SERVICE`"
             }

@@ -15,6 +15,7 @@ pub(crate) mod explain;
 mod process;
 pub(crate) mod report;
 pub(crate) mod routes;
+mod secrets;
 pub(crate) mod settings;
 mod store;
 mod store_health;

@@ -12,7 +12,7 @@ use catena_telemetry::log::LevelControl;
 use catena_util::task::spawn;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{settings::RunSettings, store::Store, store_health};
+use super::{secrets, settings::RunSettings, store::Store, store_health};
 use crate::modules;
 
 /// Interval between checks whether the store answers.
@@ -29,7 +29,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts everything. The store and other services need not answer yet.
+    /// Starts everything. The store and other services need not answer yet, unless `--secrets-id` is new.
     pub(crate) async fn start(settings: RunSettings, log_level: LevelControl) -> Result<Self> {
         // Servers derive their limit of connections from it.
         catena_server::raise_descriptor_limit();
@@ -46,6 +46,10 @@ impl Process {
                 return Err(error.into());
             }
         };
+
+        if let Some(id) = &settings.secrets_id {
+            secrets::wait_for_replacement(&store, &app, id).await;
+        }
 
         let (registry, address, is_embedded) =
             (app.registry(), store.address(), store.is_embedded());

@@ -48,6 +48,7 @@ pub(super) async fn replace_keys(
     let keyholders = replace_authority(&mut directory, &description, days)?;
     let signing_key = replace_signing_key(&directory)?;
     let (description, backup_key) = replace_backup_key(&directory, description)?;
+    let description = description.with_secrets_id(&format!("{:016x}", rand::random::<u64>()))?;
 
     let plan = folders::checked_plan(&directory, description, token)?;
     folders::write(&directory, &plan, days)?;
@@ -133,8 +134,9 @@ fn next_steps(plan: &Plan, clients: &[String]) -> String {
         "Stop all machines, because old and new members do not trust each other. Copy each folder \
          to its machine:\n{}\n\
          Then run on each machine:\n  rm -f {INSTALLED_AT}/.state/renewals && systemctl start --no-block {MEMBER_UNIT}\n\n\
-         When the cluster serves, replace the secrets in its store:\n  \
-         catena ctl auth replace-secrets --sessions",
+         Before their services start, the machines replace the secrets in the store, and end all \
+         sessions. If other programs send traces with the collector's key, give them the new one: \
+         `catena ctl trace key` prints it",
         instructions::copies(&plan.machines())
     );
 

@@ -49,6 +49,9 @@ pub(crate) fn settings(
     let holder = Holder::Member(host.to_string());
     let mut settings = member_settings(description, host, token).with(&security(&holder));
     settings.set("registry", "embedded");
+    if let Some(id) = &description.secrets_id {
+        settings.set("secrets-id", id.get_ref().as_str());
+    }
 
     let services = services(description, host, overrides);
     let port = |service: &str| {

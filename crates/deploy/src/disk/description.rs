@@ -42,7 +42,23 @@ pub(crate) fn read(directory: &Directory) -> Result<Description> {
 
     let context = || format!("cannot use {}", path.display());
     let text = catena_text::read_file(&path).with_context(context)?;
-    Description::parse(text, directory.binary.catalog).with_context(context)
+    let description = Description::parse(text, directory.binary.catalog).with_context(context)?;
+    check_secrets_id(directory, &description).with_context(context)?;
+    Ok(description)
+}
+
+/// Refuses a description from before `replace-keys`. It would bring back the old key for backups, and let
+/// a restore bring back the old sessions.
+fn check_secrets_id(directory: &Directory, description: &Description) -> Result<()> {
+    let copy = directory.read(DESCRIPTION_COPY).ok();
+    let last = copy.and_then(|text| Description::parse(text, description.catalog).ok());
+    let last_id = last.and_then(|last| last.secrets_id);
+    ensure!(
+        last_id.is_none() || last_id == description.secrets_id,
+        "it lacks the secrets-id of the last `catena cluster replace-keys`, so it may be an old \
+         version: copy secrets-id, and encrypt-to if there is one, from admin/{DESCRIPTION_COPY}"
+    );
+    Ok(())
 }
 
 /// The token of a cluster that still has its first machines.

@@ -26,13 +26,14 @@ use crate::{
 const MEMBER: &str = "member";
 
 /// The manifests decide these, and the probes and the other pods depend on them.
-const FIXED: [&str; 9] = [
+const FIXED: [&str; 10] = [
     "registry",
     "endpoints",
     "cacert",
     "cert",
     "key",
     "enable-store-auth",
+    "secrets-id",
     "tls-cert",
     "tls-key",
     "tls-client-ca",

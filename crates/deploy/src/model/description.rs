@@ -1,6 +1,6 @@
 //! [`Description`]: the file `cluster.toml`, from which all settings and units are generated.
 //!
-//! A new file is written in one pass, from a [`Draft`]. Later commands replace only hosts, or append
+//! A new file is written in one pass, from a [`Draft`]. Later commands replace only values, or add
 //! a program. All other bytes stay as the user has written them, including comments and line ends.
 
 use std::{collections::BTreeMap, ops::Range};
@@ -47,6 +47,8 @@ pub(crate) struct Description {
     /// The lifetime of renewed certificates, in seconds; `None` without `auto-renew`.
     pub(crate) renewal_lifetime: Option<i64>,
     pub(crate) programs: Vec<Program>,
+    /// The setting `secrets-id` of all machines.
+    pub(crate) secrets_id: Option<Spanned<String>>,
     settings: Settings,
     machines: Vec<(Host, Settings)>,
     /// Where the value of `hosts` is in the text.
@@ -129,6 +131,7 @@ struct File {
     #[serde(default)]
     auto_renew: bool,
     certificate_lifetime: Option<String>,
+    secrets_id: Option<Spanned<String>>,
     #[serde(default)]
     settings: Settings,
     #[serde(default)]
@@ -225,6 +228,7 @@ impl Description {
             heals: file.auto_heal,
             renewal_lifetime,
             programs,
+            secrets_id: file.secrets_id,
             settings: file.settings,
             machines,
             hosts_span: file.hosts.span(),
@@ -253,6 +257,21 @@ impl Description {
 
         Self::parse(replace_spans(&self.text, edits), self.catalog)
             .map_err(|error| DescriptionError::InvalidChange(error.into()))
+    }
+
+    /// The description with another `secrets-id`.
+    pub(crate) fn with_secrets_id(&self, id: &str) -> Result<Self> {
+        let id = quoted(id);
+        let text = match &self.secrets_id {
+            Some(old) => replace_spans(&self.text, vec![(old.span(), id)]),
+            // At the end of the file, the key would belong to the last table.
+            None => format!(
+                "# Set by `catena cluster replace-keys`. With a new value, the machines replace the secrets in the store.\n\
+                 secrets-id = {id}\n\n{}",
+                self.text
+            ),
+        };
+        Self::parse(text, self.catalog)
     }
 
     /// The description with this program, which it may have already.

@@ -124,6 +124,7 @@ async fn copies_of_an_administrator_open_only_old_backups(site: &Site) -> Result
 
     for call in &calls {
         site.repeat(call, |output| {
+            assert!(!output.stdout.starts_with('2'), "{call} was accepted");
             ["401", "403"].contains(&output.stdout.as_str())
         })
         .await?;
@@ -142,7 +143,18 @@ async fn copies_of_an_administrator_open_only_old_backups(site: &Site) -> Result
         "is not encrypted to",
     )?;
     site.succeeds("catena backup verify bucket:latest")?;
-    site.succeeds(&format!("catena backup verify bucket:{old_backup}"))
+    site.succeeds(&format!("catena backup verify bucket:{old_backup}"))?;
+
+    site.succeeds("ssh root@10.0.0.1 systemctl restart catena-member")?;
+    site.wait_for_text(&format!("{CURL} {LOGIN}"), "access_token")
+        .await?;
+    ensure!(
+        read_shared_secrets(site)? == new_secrets,
+        "a restart has replaced the secrets again"
+    );
+
+    let with_old_description = "cp stolen/cluster.toml catena-cluster/ && catena cluster update";
+    site.prints(with_old_description, "lacks the secrets-id")
         .map(drop)
 }
 

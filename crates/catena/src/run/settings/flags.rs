@@ -39,6 +39,13 @@ pub(super) const ENABLE_STORE_AUTH: Key = Key::boolean(
      also valid for clients",
 );
 
+pub(super) const SECRETS_ID: Key = Key::new(
+    "secrets-id",
+    "TEXT",
+    "If the store has not seen this text before, replace its shared secrets and end all sessions \
+     before the services start; for an embedded member, and set by `catena cluster replace-keys`",
+);
+
 pub(super) const STATE_DIR: Key = Key::new(
     "state-dir",
     "DIR",
@@ -82,6 +89,7 @@ pub(crate) fn all_settings() -> Values {
     defaults().declare_process(&mut values);
     values.declare("", "Store", REGISTRY);
     values.declare("", "Store", ENABLE_STORE_AUTH);
+    values.declare("", "Store", SECRETS_ID);
     for module in modules::all() {
         module::declare(*module, &mut values);
     }

@@ -33,6 +33,8 @@ pub(crate) struct RunSettings {
     pub(crate) store: StoreSettings,
     /// `--enable-store-auth`.
     pub(crate) enables_store_auth: bool,
+    /// `--secrets-id`.
+    pub(crate) secrets_id: Option<String>,
     pub(crate) app: Settings,
     pub(crate) values: Values,
     pub(crate) log: LogConfig,
@@ -206,11 +208,24 @@ impl SettingValues {
         Ok(RunSettings {
             services,
             enables_store_auth: self.enables_store_auth(&store)?,
+            secrets_id: self.secrets_id()?,
             store,
             app,
             values: self.values.clone(),
             log,
         })
+    }
+
+    fn secrets_id(&self) -> Result<Option<String>> {
+        let id = self.values.text(flags::SECRETS_ID.name);
+        if id.is_empty() {
+            return Ok(None);
+        }
+        ensure!(
+            self.is_embedded(),
+            "--secrets-id needs --registry embedded; on another store, run `catena ctl auth replace-secrets --sessions`"
+        );
+        Ok(Some(id.to_owned()))
     }
 
     /// `root` gets no password, so the member must take certificates.

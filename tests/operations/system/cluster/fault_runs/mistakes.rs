@@ -104,8 +104,6 @@ impl Run<'_> {
             "scp -p catena-cluster/programs/shop/{PROGRAM_HOST}/* root@{PROGRAM_HOST}:/etc/catena-shop/ \
              && ssh root@{PROGRAM_HOST} systemctl restart catena-shop"
         ))?;
-        self.retry("catena ctl auth replace-secrets --sessions")
-            .await?;
 
         // No restore brings the old signing key back.
         let saved = self.model.backups.iter_mut().map(|(_, data)| data);
