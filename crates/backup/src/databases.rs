@@ -15,7 +15,7 @@ use catena_app::{
     module::{Module, Placement, QUEUE_URL, Values},
 };
 use catena_client::{Result, request};
-use catena_data::{DatabaseKeys, Progress, boot_id, sqlite_file};
+use catena_data::{DatabaseKeys, Identity, Progress, boot_id, sqlite_file, token_of};
 
 use crate::sqlite;
 
@@ -118,11 +118,11 @@ pub(crate) enum Place {
 
 impl Place {
     pub(crate) fn of_identity(identity: &str) -> Self {
-        match identity {
-            "store" => Self::Store,
-            _ if identity.starts_with("kafka") => Self::Kafka,
-            _ if identity.contains('-') => Self::Sqlite,
-            _ => Self::Server,
+        match Identity::parse(identity) {
+            Identity::Store => Self::Store,
+            Identity::Kafka => Self::Kafka,
+            Identity::File { .. } => Self::Sqlite,
+            Identity::Server => Self::Server,
         }
     }
 
@@ -225,7 +225,7 @@ impl Databases {
 
     /// The random token of a database, which its copies have too.
     pub(crate) fn token(&self, service: &str) -> Option<&str> {
-        self.identities.get(service)?.split('-').next()
+        Some(token_of(self.identities.get(service)?))
     }
 
     /// The file at the location that the store remembers, under whichever setting it is.
@@ -234,9 +234,11 @@ impl Databases {
         service: &str,
         configured: &'a [Configured],
     ) -> Option<&'a PathBuf> {
-        let (start, inode) = self.identities.get(service)?.rsplit_once('-')?;
+        let Identity::File { boot, inode } = Identity::parse(self.identities.get(service)?) else {
+            return None;
+        };
         // A clone of a machine has the same inodes. Without a claim, this machine may have restarted.
-        if self.claimed.contains(service) && !start.ends_with(&boot_id()) {
+        if self.claimed.contains(service) && boot != boot_id() {
             return None;
         }
         let mut paths = configured

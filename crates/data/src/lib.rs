@@ -100,7 +100,9 @@ pub use error::{DB_BUSY, DB_NOT_WRITABLE, DB_POOL_EXHAUSTED, DB_UNAVAILABLE, is_
 #[doc(hidden)]
 pub use hash::murmur2;
 #[doc(hidden)]
-pub use identity::{Admission, DatabaseKeys, IdentityGuard, Progress, Replacement, boot_id};
+pub use identity::{
+    Admission, DatabaseKeys, Identity, IdentityGuard, Progress, Replacement, boot_id, token_of,
+};
 pub use ids::Ids;
 #[doc(hidden)]
 pub use lease::{Lease, is_running as is_lease_running};

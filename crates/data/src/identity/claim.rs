@@ -27,8 +27,9 @@ use super::{
     copies::CopyCheck,
     keys::{Entry, Snapshot},
     other_store::OtherStore,
+    parts::{ANY_KAFKA, token_of},
     progress::ProgressCheck,
-    record::{ANY_KAFKA, Record, token_of},
+    record::Record,
     restored::Restored,
 };
 

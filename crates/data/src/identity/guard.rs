@@ -37,8 +37,9 @@ use super::{
     copies::CopyCheck,
     other_store::OtherStore,
     progress::ProgressCheck,
-    record::{Record, Verdict, token_of},
+    record::{Record, Verdict},
     restored::Restored,
+    token_of,
 };
 use crate::{Database, OpenError, error::unavailable, pools::STATEMENT_LIMIT};
 

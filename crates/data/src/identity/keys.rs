@@ -11,7 +11,7 @@ use catena_client::{
     request::{self, Operation},
 };
 
-use super::{Progress, record::token_of};
+use super::{Progress, token_of};
 
 /// The name of the key with the [`Progress`].
 const PROGRESS: &str = "progress";

@@ -1,7 +1,7 @@
 //! Keeps the instances of a service on one database.
 //!
 //! Each database has a random token. Its identity is that token, followed by the file's location if
-//! it is an SQLite file (`record.rs`). The store remembers the identity of each service's database,
+//! it is an SQLite file (`parts.rs`). The store remembers the identity of each service's database,
 //! and each instance that serves holds a claim: a key that is attached to a lease (`keys.rs`). This
 //! service has two instances on the database `7f3a`:
 //!
@@ -29,12 +29,14 @@ mod copies;
 mod guard;
 mod keys;
 mod other_store;
+mod parts;
 mod progress;
 mod record;
 mod restored;
 
 pub use guard::{Admission, IdentityGuard};
 pub use keys::{DatabaseKeys, Replacement};
+pub use parts::{Identity, token_of};
 pub use progress::Progress;
 pub use record::boot_id;
 pub(crate) use record::{file_location, token};

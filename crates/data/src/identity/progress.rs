@@ -15,7 +15,7 @@ use std::{fmt, time::Duration};
 use catena_middleware::error::Result;
 use tokio::{sync::watch, time::sleep};
 
-use super::{DatabaseKeys, keys::Snapshot, record::token_of};
+use super::{DatabaseKeys, Identity, keys::Snapshot, token_of};
 use crate::{Access, Database, FromRow, error::store_error, pools::Pools, row, values};
 
 /// The shortest time between two writes to the store. A file that lacks only the changes of this
@@ -89,8 +89,8 @@ impl ProgressCheck {
         let Pools::Sqlite { writer, .. } = database.pools() else {
             return None;
         };
-        let has_location = token_of(identity) != identity;
-        has_location.then(|| Self {
+        let is_file = matches!(Identity::parse(identity), Identity::File { .. });
+        is_file.then(|| Self {
             database: database.patient(),
             keys: keys.clone(),
             identity: identity.to_owned(),

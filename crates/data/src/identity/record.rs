@@ -4,6 +4,7 @@ use std::{fs, os::unix::fs::MetadataExt};
 
 use catena_middleware::error::{Error, Result};
 
+use super::parts::{ANY_KAFKA, STORE};
 use crate::{Access, Database, FromRow, pools::Pools, row, values};
 
 /// Attempts to create the table. In PostgreSQL, all but one of several concurrent attempts fail.
@@ -16,9 +17,6 @@ const CREATE: &str = "CREATE TABLE IF NOT EXISTS catena_identity (
     )";
 
 const INSERT: &str = "INSERT INTO catena_identity VALUES (1, ?, '')";
-
-/// The identity that earlier releases claim for every Kafka cluster.
-pub(super) const ANY_KAFKA: &str = "kafka";
 
 row! { struct Stored { token: String, verdict: String } }
 
@@ -53,11 +51,6 @@ pub(super) struct Record {
     pub(super) other_namespace: Option<String>,
 }
 
-/// The part of an identity that a copy of the database has too.
-pub(super) fn token_of(identity: &str) -> &str {
-    identity.split('-').next().unwrap_or_default()
-}
-
 impl Record {
     /// The record of a database that has no tables.
     pub(super) fn named(identity: &str) -> Self {
@@ -78,7 +71,7 @@ impl Record {
     /// Reads the record of a database, or creates it.
     pub(super) async fn load(database: &Database, namespace: &str, service: &str) -> Result<Self> {
         if database.store().is_some() {
-            return Ok(Self::named("store"));
+            return Ok(Self::named(STORE));
         }
 
         let Stored { token, verdict } = read_or_create(database).await?;

@@ -6,7 +6,7 @@
 use catena_client::Result;
 use tokio::time::Instant;
 
-use super::{DatabaseKeys, Replacement, claim::CLAIM_TTL, record::token_of};
+use super::{DatabaseKeys, Replacement, claim::CLAIM_TTL, token_of};
 use crate::{Access, Database, values};
 
 const ROW: &str = "FROM catena_restored WHERE namespace = ? AND service = ?";
