@@ -13,4 +13,4 @@ pub(crate) use bitnami::{check_may_be_open, has_own_auth_setup, is_allowed_to_be
 pub(crate) use image::Image;
 pub use image::{check_member_of_services, is_inside, warn_about_settings};
 pub(crate) use real_path::real_path;
-pub(crate) use volumes::is_in_volume;
+pub(crate) use volumes::{is_in_volume, is_mount_point};

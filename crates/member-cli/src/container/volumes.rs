@@ -54,6 +54,11 @@ pub(crate) fn is_in_volume(path: &Path) -> bool {
     Volumes::read().storage_of(path) == Storage::Volume
 }
 
+/// Whether a volume is mounted exactly at this real path.
+pub(crate) fn is_mount_point(path: &Path) -> bool {
+    Volumes::read().0.iter().any(|volume| volume.path == path)
+}
+
 #[derive(Debug)]
 pub(super) struct Volume {
     pub(super) path: PathBuf,

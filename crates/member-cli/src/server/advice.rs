@@ -289,12 +289,15 @@ fn new_wal_dir(data_dir: &Path, wal_dir: &Path, is_in_volume: bool) -> PathBuf {
     // The import runs in another container, and moves `member` aside.
     if is_in_volume && !wal_dir.starts_with(data_dir.join("member")) {
         wal_dir.join("catena")
+    } else if container::is_mount_point(&data_dir.join("member")) {
+        data_dir.join("member/.wal.catena")
     } else {
         data_dir.join("wal.catena")
     }
 }
 
-/// The command that replaces the folder `member` with a snapshot, and keeps the old folder as `aside`.
+/// The command that replaces the folder `member` with a snapshot, and keeps the old folder as `aside`
+/// if it can be renamed.
 fn restore_in_place(
     config: &ServerConfig,
     snapshot: &str,
@@ -303,6 +306,16 @@ fn restore_in_place(
     aside: &Path,
 ) -> String {
     let data_dir = real_path(&config.data_dir);
+    let member = data_dir.join("member");
+    if container::is_mount_point(&member) {
+        // The folder cannot be renamed, and only its contents are in the volume. `*` skips the hidden folders.
+        return format!(
+            "{}{flags} && cd {} && mv * $(mktemp -d .old.XXXX) && mv .import/member/* . && rm -r .import",
+            restore_command(config, snapshot, &member.join(".import"), wal_dir),
+            shell_quoted(&member)
+        );
+    }
+
     format!(
         "{}{flags} && cd {} && mv member {} && mv import/member . && rm -r import",
         restore_command(config, snapshot, &data_dir.join("import"), wal_dir),
