@@ -32,26 +32,30 @@ pub(crate) enum Work {
     User,
     /// An order is placed, and followed until it is confirmed.
     Order,
+    /// A put to an etcd without other load. If its latency rises too, the cause may be the machine.
+    Control,
 }
 
 impl Work {
     /// Each kind with its title, and its requests per second.
-    pub(crate) const ALL: [(Self, &str, u32); 5] = [
+    pub(crate) const ALL: [(Self, &str, u32); 6] = [
         (Self::Put, "put", 200),
         (Self::Get, "get", 400),
         (Self::Watch, "lease and watch", 10),
         (Self::User, "user", 200),
         (Self::Order, "order", 30),
+        (Self::Control, "control", 5),
     ];
 }
 
 pub(crate) struct Soak {
     pub(crate) up: Up,
     store: Remote,
+    control: Remote,
 }
 
 impl Soak {
-    pub(crate) async fn new(up: Up) -> Result<Arc<Self>> {
+    pub(crate) async fn new(up: Up, control_endpoint: String) -> Result<Arc<Self>> {
         let list = up
             .post(up.store_port, "/v3/cluster/member/list", "-", json!({}))
             .await?;
@@ -61,7 +65,8 @@ impl Soak {
         let user = json!({"name": "Alice", "email": "alice@example.com", "age": 30});
         up.post(up.gateway(0), "/users", "user", user).await?;
         let store = Remote::connect(&endpoints, Options::default())?;
-        Ok(Arc::new(Self { up, store }))
+        let control = Remote::connect(&[control_endpoint], Options::default())?;
+        Ok(Arc::new(Self { up, store, control }))
     }
 
     /// Deletes the history of the store. `catena up` would keep it until half of the quota is used.
@@ -128,6 +133,7 @@ impl Soak {
         let key = format!("soak/{}", number % KEYS);
         match work {
             Work::Put => drop(self.store.put(request::put(key, vec![7; 256])).await?),
+            Work::Control => drop(self.control.put(request::put(key, vec![7; 256])).await?),
             Work::Get => drop(self.store.range(request::get(key)).await?),
             Work::Watch => {
                 let (key, lease) = (

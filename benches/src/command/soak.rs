@@ -19,6 +19,7 @@ use crate::{
     program,
     report::Spread,
     soak::{Soak, Work},
+    system::System,
     up::Up,
 };
 
@@ -40,7 +41,11 @@ impl SoakRun {
     #[tokio::main(flavor = "current_thread")]
     pub(crate) async fn run(self) -> Result<()> {
         let machine = Machine::detect()?;
-        let soak = Soak::new(Up::start(&program::of_working_tree()?, &[]).await?).await?;
+        let etcd = System::Etcd37
+            .start_cluster(1, System::Etcd37.program()?, &[])
+            .await?;
+        let up = Up::start(&program::of_working_tree()?, &[]).await?;
+        let soak = Soak::new(up, etcd.endpoints()).await?;
 
         // The processes in the order of their starts.
         let mut pids = soak.up.pids();
@@ -108,6 +113,9 @@ impl SoakRun {
 restarted. The third runs throughout. Anonymous memory and open files are those of the third member and of all three, at the end of a part.
 A request that fails is repeated, and the run ends if it fails for a minute. Latencies are p50 / p99 / the maximum in ms, from the time when
 a request was due; that of an order lasts until its confirmation.
+
+The control is a put to one member of etcd 3.7.1, which has no other load, and shares the processors and the disk. If Catena's latencies rise
+and the control's do not, Catena is the cause.
 
 | minute | memory, MiB | open files | {titles} |
 |--:|--:|--:|{}
