@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use catena_util::exponential_pause;
 use rand::Rng;
 
 /// Exponential backoff with full jitter: each pause is random between zero and an upper limit,
@@ -28,10 +29,7 @@ impl Backoff {
 
     /// Records a failure and returns the pause before the next attempt.
     pub fn pause(&mut self, rng: &mut impl Rng) -> Duration {
-        let span = self
-            .first
-            .saturating_mul(1 << self.failures.min(16))
-            .min(self.longest);
+        let span = exponential_pause(self.first, self.longest, self.failures.min(16));
         self.failures = self.failures.saturating_add(1);
         rng.random_range(Duration::ZERO..=span)
     }

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use catena_telemetry::{metrics::prometheus::IntCounter, trace::FinishedSpan};
+use catena_util::ExponentialBackoff;
 use futures_util::FutureExt;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
@@ -126,7 +127,9 @@ async fn deliver<T: 'static>(
     items: &[Arc<T>],
     is_stopping: impl Fn() -> bool,
 ) -> Result<Rejected, Failure> {
-    let (started, mut pause, mut limit) = (Instant::now(), FIRST_PAUSE, RETRY_TIME);
+    let started = Instant::now();
+    let mut backoff = ExponentialBackoff::new(FIRST_PAUSE, PAUSE_MAX);
+    let mut limit = RETRY_TIME;
     loop {
         let failure = match destination.send(items).await {
             Err(failure) if failure.is_temporary && !is_stopping() => failure,
@@ -142,8 +145,8 @@ async fn deliver<T: 'static>(
             sleep(asked).await;
             return Err(failure);
         }
-        sleep(asked.max(pause.mul_f64(rand::random_range(0.8..1.2)))).await;
-        pause = PAUSE_MAX.min(pause * 2);
+        let pause = backoff.next_pause().mul_f64(rand::random_range(0.8..1.2));
+        sleep(asked.max(pause)).await;
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use catena_util::error_chain;
 use http::{HeaderName, HeaderValue, Request, request::Parts};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
@@ -111,16 +112,4 @@ pub enum FailureKind {
     Lost,
     /// The response is not valid HTTP.
     InvalidResponse,
-}
-
-/// An error's message with those of its sources, which hyper's own messages leave out.
-pub(crate) fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
 }

@@ -3,6 +3,7 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use catena_batched_io::BatchedStream;
+use catena_util::error_chain;
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -10,7 +11,7 @@ use tokio::time::Instant;
 use tower::ServiceExt;
 
 use crate::{
-    Endpoint, Options, error_chain,
+    Endpoint, Options,
     resolver::Resolver,
     stream::Stream,
     tls::{TlsClient, TlsError},

@@ -17,7 +17,6 @@ mod tls;
 
 use http::HeaderName;
 
-use self::attempt::error_chain;
 pub use self::{
     attempt::{Attempt, FailureKind, ReceivedBody, SendFailure},
     connector::NAME_VALIDITY,

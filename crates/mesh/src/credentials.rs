@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use base64::{Engine, prelude::BASE64_STANDARD};
+use catena_util::ExponentialBackoff;
 use ring::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair},
@@ -107,7 +108,8 @@ impl Credentials {
     where
         F: Future<Output = Result<Issued>>,
     {
-        let (mut expiry, mut pause) = (SystemTime::UNIX_EPOCH, RETRY_PAUSE_MIN);
+        let mut expiry = SystemTime::UNIX_EPOCH;
+        let mut backoff = ExponentialBackoff::new(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
         let mut logged = String::new();
         loop {
             let asked = SystemTime::now();
@@ -115,7 +117,10 @@ impl Credentials {
                 Ok(lifetime) => {
                     tracing::info!(?lifetime, "the mesh has issued a certificate");
                     self.state.send_modify(|state| *state = Ok(()));
-                    (expiry, pause, logged) = (asked + lifetime, RETRY_PAUSE_MIN, String::new());
+                    expiry = asked + lifetime;
+                    backoff.reset();
+                    logged.clear();
+
                     let renewal = asked + lifetime.mul_f64(rand::random_range(RENEWAL_SHARE));
                     while let Ok(left) = renewal.duration_since(SystemTime::now()) {
                         sleep(left.min(SLEEP_MAX)).await;
@@ -130,8 +135,7 @@ impl Credentials {
                         let problem = Err(format!("no valid certificate: {error}"));
                         self.state.send_modify(|state| *state = problem);
                     }
-                    sleep(pause).await;
-                    pause = (2 * pause).min(RETRY_PAUSE_MAX);
+                    sleep(backoff.next_pause()).await;
                 }
             }
         }

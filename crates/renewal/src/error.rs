@@ -1,6 +1,8 @@
 //! The errors of this crate, and how its background tasks log them.
 
-use std::{error::Error as _, io, iter, path::PathBuf};
+use std::{io, path::PathBuf};
+
+use catena_util::error_chain;
 
 use crate::RELEASED;
 
@@ -42,7 +44,7 @@ pub enum Error {
     #[error(
         "{}: copy the file `renewals` from the administrator's folder for this machine again, \
          and then delete the damaged file",
-        .0.with_causes()
+        error_chain(.0)
     )]
     SavedState(Box<Self>),
 
@@ -62,11 +64,6 @@ impl Error {
     pub(crate) fn is_of_store(&self) -> bool {
         matches!(self, Self::Store(_) | Self::ReadReleased(_))
     }
-
-    pub(crate) fn with_causes(&self) -> String {
-        let causes = iter::successors(self.source(), |&cause| cause.source());
-        causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
-    }
 }
 
 /// Logs a failure, unless the previous attempt has failed too.
@@ -75,7 +72,7 @@ pub(crate) fn log_first_failure(result: &Result<()>, was_failing: &mut bool) {
         && !*was_failing
     {
         tracing::warn!(
-            error = error.with_causes(),
+            error = error_chain(error),
             "cannot renew certificates; trying again"
         );
     }
@@ -91,7 +88,7 @@ mod tests {
         let damage = Error::DamagedFile("saved".into(), Box::new(Error::DamagedLine(3)));
 
         assert_eq!(
-            Error::SavedState(Box::new(damage)).with_causes(),
+            error_chain(&Error::SavedState(Box::new(damage))),
             "cannot read saved: line 3 is damaged: copy the file `renewals` from the \
              administrator's folder for this machine again, and then delete the damaged file"
         );

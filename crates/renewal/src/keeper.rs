@@ -9,7 +9,7 @@ use std::{
 use catena_client::{Kv, cadence, request};
 use catena_runtime::{SystemDisk, replace_file};
 use catena_tls::{Identity, Peers};
-use catena_util::{private, task::spawn_blocking};
+use catena_util::{error_chain, private, task::spawn_blocking};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
@@ -125,7 +125,7 @@ impl Keeper {
 
         let mut errors = results.iter().filter_map(|result| result.as_ref().err());
         let problem = match errors.find(|error| !error.is_of_store()) {
-            Some(error) => Some(error.with_causes()),
+            Some(error) => Some(error_chain(error)),
             None => is_overdue.then(|| OVERDUE.to_owned()),
         };
         Health { lifetime, problem }

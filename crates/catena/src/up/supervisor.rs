@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use catena_util::ExponentialBackoff;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
     io::AsyncWriteExt,
@@ -145,7 +146,7 @@ impl Supervisor {
 
     /// Keeps the process running until a stop is requested, or the cluster has removed the member.
     pub(super) async fn run(self) {
-        let mut pause = RESTART_PAUSE_MIN;
+        let mut backoff = ExponentialBackoff::new(RESTART_PAUSE_MIN, RESTART_PAUSE_MAX);
         loop {
             let started = Instant::now();
             let name = self.process.name.clone();
@@ -165,7 +166,7 @@ impl Supervisor {
                         };
 
                         if started.elapsed() >= HEALTHY_AFTER {
-                            pause = RESTART_PAUSE_MIN;
+                            backoff.reset();
                         }
 
                         ProcessEvent::Died {
@@ -173,26 +174,25 @@ impl Supervisor {
                             status,
                             log: self.process.log.clone(),
                             error,
-                            pause,
+                            pause: backoff.peek(),
                         }
                     }
                 },
                 Err(error) => ProcessEvent::StartFailed {
                     name,
                     error: format!("{error:#}"),
-                    pause,
+                    pause: backoff.peek(),
                 },
             };
 
             self.report(event).await;
             tokio::select! {
-                () = sleep(pause) => {}
+                () = sleep(backoff.next_pause()) => {}
                 () = reached(&self.stop, StopLevel::Drain) => {
                     let name = self.process.name.clone();
                     return self.report(ProcessEvent::Stopped { name, status: None }).await;
                 }
             }
-            pause = (pause * 2).min(RESTART_PAUSE_MAX);
         }
     }
 

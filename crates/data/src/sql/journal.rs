@@ -14,6 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use catena_util::ExponentialBackoff;
 use tokio::time::sleep;
 
 use super::{
@@ -25,8 +26,9 @@ use crate::{Connection, error::is_deadlock};
 /// A transaction with more bytes of SQL and values is not repeated, to bound the journal's memory.
 const BYTES_MAX: usize = 16 << 20;
 
-/// The limit of the random pause before a repetition. It doubles from 2 ms to this value, so that the
+/// The limit of the random pause before a repetition. It doubles between these values, so that the
 /// losers of one deadlock do not meet again.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(128);
 
 /// The statements that a rollback is sure to undo. MySQL commits before it changes a schema.
@@ -54,9 +56,9 @@ impl Journal {
             return result;
         }
 
-        let mut pause = Duration::from_millis(1);
+        let mut backoff = ExponentialBackoff::new(PAUSE_MIN, PAUSE_MAX);
         while result.as_ref().is_err_and(is_deadlock) && !self.is_incomplete {
-            pause = PAUSE_MAX.min(pause * 2);
+            let pause = backoff.next_pause();
             if Instant::now() + pause > deadline {
                 break;
             }

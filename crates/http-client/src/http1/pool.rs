@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use catena_util::task::spawn;
+use catena_util::{error_chain, task::spawn};
 use foldhash::HashMap;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Response, Uri, header};
@@ -15,7 +15,6 @@ use super::connection::Connection;
 use crate::{
     Attempt, Endpoint, FailureKind, Options, ReceivedBody, SendFailure,
     connector::{Connector, retirement},
-    error_chain,
     pool::PoolKey,
     stream::Stream,
     tls::HTTP1,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use catena_util::task::spawn;
+use catena_util::{error_chain, task::spawn};
 use h2::{Ping, PingPong, client::SendRequest};
 use http::{
     Response,
@@ -30,9 +30,7 @@ use super::{
     request::{self, EndsWithResponse},
     response::Http2Body,
 };
-use crate::{
-    Attempt, Endpoint, FailureKind, HEAD_BYTES_MAX, SendFailure, connector::Connector, error_chain,
-};
+use crate::{Attempt, Endpoint, FailureKind, HEAD_BYTES_MAX, SendFailure, connector::Connector};
 
 /// The kernel probes a connection after this time without traffic, and then at the same interval.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(10);

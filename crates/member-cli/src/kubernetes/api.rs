@@ -6,6 +6,7 @@ use std::{env, fs, net::Ipv6Addr, path::Path, time::Duration};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use catena_tls::Trust;
+use catena_util::ExponentialBackoff;
 use catena_web_client::{Error, WebClient, WebOptions};
 use http::{Request, Response, StatusCode, header};
 use serde_json::Value;
@@ -93,8 +94,9 @@ pub(super) async fn call(
         Patience::Unlimited => ATTEMPT_TIMEOUT,
     };
 
-    let mut pause = PAUSE_MIN;
+    let mut backoff = ExponentialBackoff::new(PAUSE_MIN, PAUSE_MAX);
     loop {
+        let pause = backoff.next_pause();
         let attempt = async { ApiServer::of_pod()?.send(api, object, operation).await };
         let answer = timeout(time_left(), Box::pin(attempt)).await;
         match answer.unwrap_or(Err(ApiError::Timeout)) {
@@ -108,7 +110,6 @@ pub(super) async fn call(
         }
 
         sleep(pause).await;
-        pause = PAUSE_MAX.min(pause * 2);
     }
 }
 

@@ -10,6 +10,7 @@ use catena_data::{
     Database, FromRow, Message, Tables, Value, is_transient, millis, now_ms, row, values,
 };
 use catena_middleware::{Error, Result};
+use catena_util::exponential_pause;
 
 use super::{Job, Progress, consumer::Consumer};
 use crate::{Options, QUEUE_FULL, dead_letters};
@@ -155,11 +156,9 @@ impl Parking {
     }
 
     fn next_due(&self, attempts: i64) -> i64 {
-        let pause = self
-            .options
-            .retry_pause
-            .saturating_mul(1 << (attempts - 1).clamp(0, 20));
-        now_ms() + millis(pause.min(PAUSE_MAX))
+        let doublings = (attempts - 1).clamp(0, 20) as u32;
+        let pause = exponential_pause(self.options.retry_pause, PAUSE_MAX, doublings);
+        now_ms() + millis(pause)
     }
 }
 

@@ -11,6 +11,7 @@ use catena_app::{
     },
 };
 use catena_middleware::{Limits, admit::body::BodyLimits};
+use catena_util::error_chain;
 
 use super::{NAME, UserService, check_database_url};
 
@@ -75,14 +76,10 @@ impl Module for UserModule {
         let (database, age_min) = (settings.get(&DATABASE), settings.get(&AGE_MIN));
         let service = UserService::open_in(context.app(), &database, age_min).await;
         let service = service.map_err(|error| {
-            let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |error| {
-                error.source()
-            });
-            let causes: Vec<String> = causes.map(ToString::to_string).collect();
             StartError::Setting(format!(
                 "cannot use the database of the user service (--user-database takes sqlite:FILE \
                  in a writable directory, store:, or the URL of a running database server): {}",
-                causes.join(": ")
+                error_chain(&error)
             ))
         })?;
         context.app().assign_check("database", NAME);

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use catena_util::exponential_pause;
+
 /// The pauses after failures double between these limits.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
@@ -20,8 +22,7 @@ impl Failures {
     }
 
     pub(super) fn add(&mut self, uptime: Duration) {
-        let pause = RETRY_PAUSE_MIN * (1 << self.count.min(10));
-        self.retry_at = uptime + pause.min(RETRY_PAUSE_MAX);
+        self.retry_at = uptime + exponential_pause(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX, self.count);
         self.count += 1;
     }
 }

@@ -21,6 +21,8 @@
 
 use std::time::Duration;
 
+use catena_util::exponential_pause;
+
 use crate::balance::{Class, EjectionOptions, hash};
 
 /// The number of one-second buckets in the window over which successes are counted.
@@ -149,17 +151,11 @@ impl Ejection {
             self.ejections = 0;
         }
 
-        // More doublings would overflow. With 31, `max` applies for any realistic `base`.
-        let doublings = self.ejections.min(31);
+        let time = exponential_pause(options.base, options.max, self.ejections);
         self.ejections = self.ejections.saturating_add(1);
 
         let spread = hash::fraction(hash::mix(salt ^ u64::from(self.ejections))) * 2.0 - 1.0;
-        let time = options
-            .base
-            .saturating_mul(1 << doublings)
-            .min(options.max)
-            .mul_f64((1.0 + options.jitter * spread).max(0.0));
-        let until = now + time;
+        let until = now + time.mul_f64((1.0 + options.jitter * spread).max(0.0));
         self.state = EjectionState::Ejected { until };
         self.clear_failures();
         until
