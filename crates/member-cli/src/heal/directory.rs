@@ -15,7 +15,7 @@ use super::{
     diagnosis::{self, Cause, Contents, Log},
     error::CannotHeal,
 };
-use crate::rebuild::{move_log_aside, unused_path};
+use crate::rebuild::{move_log_aside, move_member_aside};
 
 /// The file with the times of the last replacements, in seconds since 1970.
 pub(crate) const HISTORY: &str = "healed";
@@ -147,11 +147,8 @@ impl Directory {
             moved.push(move_log_aside(dir, "damaged")?);
         }
 
-        let member = self.path.join("member");
-        if member.exists() {
-            let aside = unused_path(&self.path, "member.damaged");
-            fs::rename(member, &aside)?;
-            moved.push(aside);
+        if self.path.join("member").exists() {
+            moved.push(move_member_aside(&self.path, "damaged")?);
         }
         Ok(moved)
     }

@@ -158,9 +158,8 @@ impl Directory {
     }
 
     fn swap(&self, staging: &Path) -> io::Result<Vec<PathBuf>> {
-        let member = self.path.join("member");
         // The command may run as root, and the member as another user.
-        let owner = fs::metadata(&member)?;
+        let owner = fs::metadata(self.path.join("member"))?;
         for name in ["member", "member/identity"] {
             let path = staging.join(name);
             if fs::metadata(&path)?.uid() != owner.uid() {
@@ -170,8 +169,7 @@ impl Directory {
 
         let move_log = |dir: &Path| move_log_aside(dir, "damaged");
         let old_log = self.wal_dir.as_deref().map(move_log).transpose()?;
-        let aside = unused_path(&self.path, "member.damaged");
-        fs::rename(&member, &aside)?;
+        let aside = move_member_aside(&self.path, "damaged")?;
         promote_staging(&self.path)?;
         Ok([aside].into_iter().chain(old_log).collect())
     }
@@ -197,6 +195,14 @@ fn promote_staging(data_dir: &Path) -> io::Result<()> {
     fs::rename(staging.join("member"), data_dir.join("member"))?;
     fs::remove_dir(staging)?;
     SystemDisk.sync_dir(data_dir)
+}
+
+/// Renames `member` to `member.SUFFIX`, with a number if that name is taken, and returns the new
+/// path. Does not sync the data directory.
+pub(crate) fn move_member_aside(data_dir: &Path, suffix: &str) -> io::Result<PathBuf> {
+    let aside = unused_path(data_dir, &format!("member.{suffix}"));
+    fs::rename(data_dir.join("member"), &aside)?;
+    Ok(aside)
 }
 
 /// Moves the log into a subdirectory, because the directory itself may be a mount point.

@@ -17,5 +17,5 @@ mod directory;
 pub(crate) use cluster::refusal_of_credentials;
 pub(crate) use command::{CREDENTIALS_ADVICE, command_line};
 pub use command::{RebuildOptions, run};
-pub(crate) use directory::{LOCK, move_log_aside};
+pub(crate) use directory::{LOCK, move_log_aside, move_member_aside};
 pub use directory::{create_with_owner_of_parent, unused_path};

@@ -23,7 +23,7 @@ use rustix::process::geteuid;
 use super::{Discard, filter, open_file, restore::new_member};
 use crate::{
     config::ServerSettings,
-    rebuild::{LOCK, create_with_owner_of_parent, move_log_aside, unused_path},
+    rebuild::{LOCK, create_with_owner_of_parent, move_log_aside, move_member_aside},
     server::open_ports::OpenPorts,
 };
 
@@ -182,9 +182,7 @@ impl Recovery {
 
         let member = dir.join("member");
         if member.exists() {
-            let aside = unused_path(dir, "member.before-restore");
-            fs::rename(&member, &aside)?;
-            old.push(aside);
+            old.push(move_member_aside(dir, "before-restore")?);
         }
         fs::rename(staged.join("member"), member)?;
         SystemDisk.sync_dir(dir)?;
