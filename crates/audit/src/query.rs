@@ -3,8 +3,8 @@
 use std::{fmt, time::Duration};
 
 use catena_telemetry::log::timestamp;
+use catena_text::{PointInTime, point_in_time};
 use catena_util::{shorten, since_1970};
-use chrono::DateTime;
 use serde::{Deserialize, Serialize};
 
 use crate::{Record, key::key_bytes, record::TEXT_BYTES_MAX};
@@ -101,16 +101,15 @@ impl Query {
 /// Converts a time of RFC 3339, a date in UTC, or a duration before now to the form in records.
 pub fn parse_time(text: &str) -> Result<String, String> {
     let text = catena_text::trim(text);
-    if let Ok(age) = catena_text::duration(text) {
-        return Ok(timestamp(since_1970().saturating_sub(age)));
-    }
-    let endings = ["", "Z", ":00Z", "T00:00:00Z"].iter();
-    let mut times = endings.flat_map(|end| DateTime::parse_from_rfc3339(&format!("{text}{end}")));
-    let time = times.next().ok_or_else(|| {
+    let time = point_in_time(text).map_err(|_| {
         format!("{text:?} is no time: write an age such as 2h, a date, or 2026-01-31T09:00:00Z")
     })?;
-    let micros = u64::try_from(time.timestamp_micros()).unwrap_or(0);
-    Ok(timestamp(Duration::from_micros(micros)))
+
+    let unix_time = match time {
+        PointInTime::Ago(age) => since_1970().saturating_sub(age),
+        PointInTime::UnixMicros(micros) => Duration::from_micros(micros.try_into().unwrap_or(0)),
+    };
+    Ok(timestamp(unix_time))
 }
 
 /// What one member, or the whole cluster, has found.

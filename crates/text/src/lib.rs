@@ -12,7 +12,7 @@
 //! | list | [`list`] |
 //! | boolean, number | [`boolean`], [`unsigned`], [`signed`] |
 //! | size, share, CPU | [`bytes`]; [`share`], [`percentage`], [`weight`]; [`cores`] |
-//! | time | [`duration`], [`nanoseconds`], [`rate`] |
+//! | time | [`duration`], [`nanoseconds`], [`rate`]; [`point_in_time`] |
 //! | URL | [`Url`], [`MemberUrl`] |
 //!
 //! Errors of [`decode`] and of values say what is expected, and never contain the text, because it
@@ -23,6 +23,7 @@ mod decode;
 mod list;
 mod member_url;
 mod nearest;
+mod point_in_time;
 mod printable;
 mod quantity;
 mod time;
@@ -34,6 +35,7 @@ pub use decode::{DecodeError, decode, position, read_file, secret};
 pub use list::{list, trim};
 pub use member_url::MemberUrl;
 pub use nearest::{nearest, suggestion};
+pub use point_in_time::{PointInTime, point_in_time};
 pub use printable::printable;
 pub use quantity::{bytes, cores, percentage, share, weight};
 pub use time::{duration, nanoseconds, rate};
