@@ -85,6 +85,7 @@ fn parse_login(login: &str) -> Option<Option<User>> {
     Some((!login.is_empty()).then_some(user))
 }
 
+/// Refuses a `%` without two hexadecimal digits, which the crate `percent-encoding` would keep.
 fn percent_decode(text: &str) -> Option<String> {
     let mut parts = text.split('%');
     let mut decoded = parts.next()?.as_bytes().to_vec();

@@ -46,6 +46,8 @@ fn parse(text: &str) -> Option<Proxy> {
     })
 }
 
+/// The matcher of hyper-util is not used, because it supports neither ports, `*.domain`, nor spaces
+/// as separators.
 fn is_exempt(url: &Uri, exceptions: &str) -> bool {
     let host = url
         .host()
