@@ -3,12 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use catena_raft::transport::{ClusterInfo, discover};
+use catena_raft::{
+    founding::Standing,
+    transport::{ClusterInfo, discover, rejoin},
+};
 use catena_runtime::Network;
 use catena_tls::TlsContext;
 use catena_util::task::spawn;
 use framework::until;
 use futures_util::FutureExt;
+use tonic::transport::{Server, server::TcpIncoming};
 
 use crate::cluster::{TestCluster, TestMember, listen, put, put_with_retry};
 
@@ -137,4 +141,16 @@ async fn followers_know_the_data_directories_of_each_other() {
     tokio::time::timeout(limit, all_have_met).await.unwrap();
     joiner.stop().await;
     cluster.stop().await;
+}
+
+#[tokio::test]
+async fn waiting_member_reports_its_standing() {
+    let (listener, url) = listen().await;
+    let routes = rejoin::routes_while_waiting(Standing::Waiting);
+    let router = Server::builder().add_routes(routes);
+    let server = spawn(router.serve_with_incoming(TcpIncoming::from(listener)));
+
+    let standing = rejoin::ask_standing(&url, &TlsContext::default(), 1).await;
+    assert_eq!(standing, Ok(Standing::Waiting));
+    server.abort();
 }
