@@ -8,6 +8,7 @@
 //!   [`Load`], plain HTTP;
 //! - [`programs`]: etcd's own programs and others, installed once into `target/peers`, and [`Tool`]
 //!   to run them;
+//! - [`fake_store`]: a store in memory, for tests with paused time or injected faults;
 //! - `machine`: disks, networks and system calls with faults, on Linux;
 //! - [`wait_until`]: waits for a condition; tests use it instead of a fixed sleep.
 //!
@@ -16,6 +17,7 @@
 //! printed.
 
 pub mod client;
+pub mod fake_store;
 mod files;
 mod git;
 #[cfg(target_os = "linux")]

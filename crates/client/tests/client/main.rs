@@ -6,7 +6,6 @@
 mod calls;
 mod fake_member;
 mod leases;
-mod memory_store;
 mod recipes;
 mod watches;
 

@@ -7,27 +7,28 @@ use catena_client::{
     Election, Error, Kv, LeaseState, Mutex, Session, SessionOptions, election, mutex, pb, request,
 };
 use catena_util::task::spawn;
+use framework::fake_store::FakeStore;
 use tokio::{task::JoinHandle, time::Instant};
 
-use crate::{memory_store::MemoryStore, within};
+use crate::within;
 
-async fn session(store: &MemoryStore) -> Arc<Session> {
+async fn session(store: &FakeStore) -> Arc<Session> {
     session_with_ttl(store, 60).await
 }
 
-async fn session_with_ttl(store: &MemoryStore, ttl_secs: i64) -> Arc<Session> {
+async fn session_with_ttl(store: &FakeStore, ttl_secs: i64) -> Arc<Session> {
     let options = SessionOptions { ttl_secs, lease: 0 };
     Arc::new(Session::open(store.kv(), options).await.unwrap())
 }
 
 /// Starts a task that waits for the lock `m`, which another client holds.
 async fn wait_for_lock(
-    store: &MemoryStore,
+    store: &FakeStore,
     lease: i64,
 ) -> JoinHandle<Result<impl Debug + use<>, Error>> {
     let kv = store.kv();
     let waiter = spawn(async move { mutex::lock(&kv, b"m", lease).await });
-    within(store.until(|store| store.watches() == 1)).await;
+    within(store.until(|store| store.created_watches() == 1)).await;
     waiter
 }
 
@@ -37,10 +38,10 @@ fn no_responses() -> impl Iterator<Item = Option<Error>> {
 
 #[tokio::test]
 async fn lease_is_renewed_every_third_of_its_ttl() {
-    let (store, start) = (MemoryStore::new(), Instant::now());
+    let (store, start) = (FakeStore::new(), Instant::now());
     let session = session_with_ttl(&store, 3).await;
     // The first renewal is sent at once, the others every second.
-    within(store.until(|store| store.renewed() == 3)).await;
+    within(store.until(|store| store.renewals() == 3)).await;
     assert!(start.elapsed() >= Duration::from_secs(2));
     assert!(matches!(
         *session.state().borrow(),
@@ -50,10 +51,10 @@ async fn lease_is_renewed_every_third_of_its_ttl() {
 
 #[tokio::test]
 async fn session_outlives_an_outage_shorter_than_the_ttl() {
-    let store = MemoryStore::new();
-    store.answer_renewals([Some(Error::Unreachable(String::new())), None, None]);
+    let store = FakeStore::new();
+    store.fail_renewals([Some(Error::Unreachable(String::new())), None, None]);
     let session = session_with_ttl(&store, 3).await;
-    within(store.until(|store| store.renewed() == 5)).await;
+    within(store.until(|store| store.renewals() == 5)).await;
     assert!(matches!(
         *session.state().borrow(),
         LeaseState::Alive { .. }
@@ -62,8 +63,8 @@ async fn session_outlives_an_outage_shorter_than_the_ttl() {
 
 #[tokio::test]
 async fn session_is_lost_after_a_ttl_without_renewal() {
-    let store = MemoryStore::new();
-    store.answer_renewals(no_responses());
+    let store = FakeStore::new();
+    store.fail_renewals(no_responses());
     let start = Instant::now();
     let session = session_with_ttl(&store, 1).await;
     let lost = within(session.lost()).await;
@@ -73,7 +74,7 @@ async fn session_is_lost_after_a_ttl_without_renewal() {
 
 #[tokio::test]
 async fn session_is_lost_when_the_lease_is_revoked() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let session = session_with_ttl(&store, 1).await;
     store.kv().lease_revoke(session.lease()).await.unwrap();
     let lost = within(session.lost()).await;
@@ -82,7 +83,7 @@ async fn session_is_lost_when_the_lease_is_revoked() {
 
 #[tokio::test]
 async fn session_can_use_an_existing_lease() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let lease = store.kv().lease_grant(request::grant(30)).await.unwrap().id;
     let options = |lease| SessionOptions {
         lease,
@@ -96,11 +97,11 @@ async fn session_can_use_an_existing_lease() {
 
 #[tokio::test]
 async fn closed_session_leaves_no_keys() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let session = session(&store).await;
     let lock = Mutex::new(session.clone(), "m").lock().await.unwrap();
     session.close().await.unwrap();
-    assert_eq!((store.keys().len(), store.leases().len()), (0, 0));
+    assert_eq!((store.keys().len(), store.lease_count()), (0, 0));
     assert_eq!(session.lost().await, Error::Closed);
     assert_eq!(*session.state().borrow(), LeaseState::Lost(Error::Closed));
     session.close().await.unwrap();
@@ -109,7 +110,7 @@ async fn closed_session_leaves_no_keys() {
 
 #[tokio::test]
 async fn lock_is_acquired_in_order() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let sessions = [
         session(&store).await,
         session(&store).await,
@@ -122,9 +123,9 @@ async fn lock_is_acquired_in_order() {
     assert_eq!(store.keys(), ["m/10"]);
 
     let second = spawn(async move { second.lock().await });
-    within(store.until(|store| store.watches() == 1)).await;
+    within(store.until(|store| store.created_watches() == 1)).await;
     let third = spawn(async move { third.lock().await });
-    within(store.until(|store| store.watches() == 2)).await;
+    within(store.until(|store| store.created_watches() == 2)).await;
 
     let revision = held.revision();
     held.unlock().await.unwrap();
@@ -132,7 +133,7 @@ async fn lock_is_acquired_in_order() {
     assert!(held.revision() > revision);
 
     // The third waiter was not woken, because it watches the second one's key.
-    assert_eq!(store.watches(), 2);
+    assert_eq!(store.created_watches(), 2);
     assert!(!third.is_finished());
     drop(held);
     within(third).await.unwrap().unwrap();
@@ -140,7 +141,7 @@ async fn lock_is_acquired_in_order() {
 
 #[tokio::test]
 async fn try_lock_leaves_no_key_behind() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let (a, b) = (session(&store).await, session(&store).await);
     let held = Mutex::new(a, "m").try_lock().await.unwrap().unwrap();
     assert!(Mutex::new(b, "m").try_lock().await.unwrap().is_none());
@@ -149,7 +150,7 @@ async fn try_lock_leaves_no_key_behind() {
 
 #[tokio::test]
 async fn lock_is_reentrant_for_the_same_lease() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let session = session(&store).await;
     let mutex = Mutex::new(session, "m");
     let (first, again) = (mutex.lock().await.unwrap(), mutex.lock().await.unwrap());
@@ -158,7 +159,7 @@ async fn lock_is_reentrant_for_the_same_lease() {
 
 #[tokio::test]
 async fn dropped_lock_can_be_acquired_again_at_once() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let session = session(&store).await;
     let mutex = Mutex::new(session.clone(), "m");
     let first = mutex.lock().await.unwrap().revision();
@@ -173,7 +174,7 @@ async fn dropped_lock_can_be_acquired_again_at_once() {
 
 #[tokio::test]
 async fn lock_released_during_an_outage_becomes_free() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let session = session(&store).await;
     let lock = Mutex::new(session.clone(), "m").lock().await.unwrap();
     let outage = Error::Unreachable(String::new());
@@ -184,7 +185,7 @@ async fn lock_released_during_an_outage_becomes_free() {
 
 #[tokio::test]
 async fn cancelled_waiter_leaves_the_queue() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let kv = store.kv();
     let held = mutex::lock(&kv, b"m", 0).await.unwrap();
     let waiter = wait_for_lock(&store, 0).await;
@@ -197,7 +198,7 @@ async fn cancelled_waiter_leaves_the_queue() {
 
 #[tokio::test]
 async fn lock_cancelled_during_its_first_request_becomes_free() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let mutex = Mutex::new(session(&store).await, "m");
     let respond = store.delay_txn_response();
     let caller = spawn({
@@ -212,7 +213,7 @@ async fn lock_cancelled_during_its_first_request_becomes_free() {
 
 #[tokio::test]
 async fn waiter_without_lease_does_not_get_the_lock() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let kv = store.kv();
     let held = mutex::lock(&kv, b"m", 0).await.unwrap();
     let lease = kv.lease_grant(request::grant(60)).await.unwrap().id;
@@ -225,7 +226,7 @@ async fn waiter_without_lease_does_not_get_the_lock() {
 
 #[tokio::test]
 async fn waiter_whose_key_was_created_again_does_not_get_the_lock() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let kv = store.kv();
     let held = mutex::lock(&kv, b"m", 0).await.unwrap();
     let lease = kv.lease_grant(request::grant(60)).await.unwrap().id;
@@ -245,7 +246,7 @@ async fn waiter_whose_key_was_created_again_does_not_get_the_lock() {
 
 #[tokio::test]
 async fn lock_on_an_unknown_lease_is_refused() {
-    let error = mutex::lock(&MemoryStore::new().kv(), b"m", 77)
+    let error = mutex::lock(&FakeStore::new().kv(), b"m", 77)
         .await
         .unwrap_err();
     assert!(error.is_lease_not_found(), "{error}");
@@ -253,20 +254,20 @@ async fn lock_on_an_unknown_lease_is_refused() {
 
 #[tokio::test]
 async fn waiting_for_a_lock_ends_with_the_session() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let _held = mutex::lock(&store.kv(), b"m", 0).await.unwrap();
     let session = session_with_ttl(&store, 1).await;
     let mutex = Mutex::new(session.clone(), "m");
     let waiter = spawn(async move { mutex.lock().await });
-    within(store.until(|store| store.watches() == 1)).await;
-    store.answer_renewals(no_responses());
+    within(store.until(|store| store.created_watches() == 1)).await;
+    store.fail_renewals(no_responses());
     let error = within(waiter).await.unwrap().unwrap_err();
     assert_eq!(error, Error::LeaseLost(session.lease()));
 }
 
 #[tokio::test]
 async fn fencing_fails_once_the_lock_is_gone() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let session = session(&store).await;
     let lock = Mutex::new(session.clone(), "m").lock().await.unwrap();
     let fenced = pb::TxnRequest {
@@ -280,7 +281,7 @@ async fn fencing_fails_once_the_lock_is_gone() {
 
 #[tokio::test]
 async fn leader_proclaims_and_resigns() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let election = Election::new(session(&store).await, "e");
     let kv = store.kv();
     let none = election::leader(kv.as_ref(), b"e").await.unwrap_err();
@@ -309,7 +310,7 @@ async fn leader_proclaims_and_resigns() {
 
 #[tokio::test]
 async fn campaign_again_proclaims_the_new_value() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let kv = store.kv();
     let lease = kv.lease_grant(request::grant(60)).await.unwrap().id;
     let first = election::campaign(&kv, b"e", lease, "a".into())
@@ -331,7 +332,7 @@ async fn campaign_again_proclaims_the_new_value() {
 
 #[tokio::test]
 async fn observer_sees_each_leader_and_value() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let kv = store.kv();
     let mut observer = election::observe(kv.clone(), b"e");
     let seen = spawn(async move {
@@ -342,11 +343,11 @@ async fn observer_sees_each_leader_and_value() {
         seen
     });
 
-    within(store.until(|store| store.watches() == 1)).await;
+    within(store.until(|store| store.created_watches() == 1)).await;
     let a = election::campaign(&kv, b"e", 0, "a".into()).await.unwrap();
     let a = a.leader.unwrap();
 
-    within(store.until(|store| store.watches() == 2)).await;
+    within(store.until(|store| store.created_watches() == 2)).await;
     election::proclaim(kv.as_ref(), &a, "b".into())
         .await
         .unwrap();

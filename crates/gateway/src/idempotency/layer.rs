@@ -218,19 +218,23 @@ fn accepts_key(request: &Request) -> bool {
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-    use super::{super::fake_store::FakeStore, *};
+    use framework::fake_store::FakeStore;
+
+    use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn a_response_is_stored_after_an_interruption() {
         for job in [None, Some(JobLease(7))] {
-            let store = Arc::new(FakeStore::default());
-            let records = Arc::new(Records::new(store.clone(), "default"));
+            let store = FakeStore::new();
+            store.add_lease(7);
+            let records = Arc::new(Records::new(store.kv(), "default"));
             let tasks = TaskTracker::new();
             let executed = AtomicU32::new(0);
             let send = || {
                 let handler = async {
                     executed.fetch_add(1, Relaxed);
-                    store.interrupt(3);
+                    let lost = catena_client::Error::Lost("interrupted by the test".to_owned());
+                    store.fail_txns(vec![lost; 3]);
                     "created".into_response()
                 };
                 let (records, tasks) = (records.clone(), tasks.clone());

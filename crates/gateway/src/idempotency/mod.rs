@@ -17,8 +17,6 @@
 //! - Responses with 429 or a server error are not stored, so the next request with the key is
 //!   executed.
 
-#[cfg(test)]
-mod fake_store;
 mod key;
 mod layer;
 mod records;

@@ -29,7 +29,7 @@ mod desired_keys;
 mod namesakes;
 mod registration_task;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::{fmt, time::Duration};
 

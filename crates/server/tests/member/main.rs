@@ -7,6 +7,7 @@ mod audit;
 mod clients;
 mod embedded_kv;
 mod embedding;
+mod fake_store;
 mod fixture;
 mod http;
 mod limits;

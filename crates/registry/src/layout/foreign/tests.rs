@@ -3,22 +3,20 @@
 use std::sync::Arc;
 
 use catena_client::{Kv, pb::PutRequest, request};
+use framework::fake_store::FakeStore;
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;
-use crate::{
-    Discovery, Instance, Registry, RegistryOptions, ServiceName,
-    discover::Listing,
-    register::tests::fake_store::{FakeKv, FakeStore},
-};
+use crate::{Discovery, Instance, Registry, RegistryOptions, ServiceName, discover::Listing};
 
 const LEASE: i64 = 0x694d_7a2b_11c0_3f05;
 
 async fn registry_with(key: &str, value: &str, lease: i64) -> Registry {
-    let store = Arc::new(FakeKv(FakeStore::new()));
+    let store = FakeStore::new();
+    store.add_lease(lease);
     let put = request::put(key.to_owned(), value.to_owned());
     store.put(PutRequest { lease, ..put }).await.unwrap();
-    Registry::new(store, RegistryOptions::default()).unwrap()
+    Registry::new(store.kv(), RegistryOptions::default()).unwrap()
 }
 
 /// Checks that the store has one service with this name, and returns its instance.
@@ -292,7 +290,7 @@ async fn state_and_weight_are_honoured_or_reported() {
 /// I4
 #[tokio::test(start_paused = true)]
 async fn weight_of_zero_gets_the_average_of_the_others() {
-    let store = Arc::new(FakeKv(FakeStore::new()));
+    let store = FakeStore::new();
     for weight in [0, 2, 4] {
         let value = format!(r#"{{"addr":"h:8{weight}","weight":{weight}}}"#);
         store
@@ -300,7 +298,7 @@ async fn weight_of_zero_gets_the_average_of_the_others() {
             .await
             .unwrap();
     }
-    let registry = Registry::new(store, RegistryOptions::default()).unwrap();
+    let registry = Registry::new(store.kv(), RegistryOptions::default()).unwrap();
     let found = registry.instances(&"stock".parse().unwrap()).await.unwrap();
     assert!(
         found

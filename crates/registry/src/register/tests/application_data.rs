@@ -1,30 +1,28 @@
 //! The folder of a service also holds the data of an application.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use catena_client::{Kv, request};
+use framework::fake_store::FakeStore;
 use tokio::time::sleep;
 
-use super::{
-    fake_store::{FakeKv, FakeStore},
-    outage::{registry, service},
-};
+use super::outage::{registry, service};
 use crate::Discovery;
 
 /// Discovery compares its table with the store once or twice in this time.
 const COMPARISON: Duration = Duration::from_secs(80);
 
 /// A store with `count` values of 10 kB, and one instance after them.
-async fn store_with_data(count: usize) -> Arc<FakeStore> {
-    let kv = FakeKv(FakeStore::new());
+async fn store_with_data(count: usize) -> FakeStore {
+    let store = FakeStore::new();
     let value = Bytes::from("x".repeat(10_000));
     for number in 0..count {
         let put = request::put(format!("user/items/{number}"), value.clone());
-        kv.put(put).await.unwrap();
+        store.put(put).await.unwrap();
     }
-    kv.put(request::put("user/node-1", "h:1")).await.unwrap();
-    kv.0
+    store.put(request::put("user/node-1", "h:1")).await.unwrap();
+    store
 }
 
 /// F5
@@ -39,12 +37,11 @@ async fn discovery_reads_application_data_once_and_in_pages() {
         assert!(read.response.kvs.len() < 250);
     }
 
-    let kv = FakeKv(store.clone());
     for key in ["user/items/1", "user/items/1000", "user/items/1001"] {
-        kv.put(request::put(key, "new")).await.unwrap();
+        store.put(request::put(key, "new")).await.unwrap();
     }
     let delete = request::delete("user/items/2");
-    kv.delete_range(delete).await.unwrap();
+    store.delete_range(delete).await.unwrap();
     sleep(COMPARISON).await;
 
     let reads = store.take_reads();
@@ -58,7 +55,7 @@ async fn another_history_is_noticed_among_application_data() {
     for (key, other) in [("user/node-1", "user/node-2"), ("other", "user/node-2")] {
         let store = store_with_data(200).await;
         let put = request::put("other", "h:2");
-        FakeKv(store.clone()).put(put).await.unwrap();
+        store.put(put).await.unwrap();
         let registry = registry(&store);
         let _watcher = registry.watch(&service()).await.unwrap();
         sleep(COMPARISON).await;
@@ -77,14 +74,14 @@ async fn another_history_is_noticed_among_application_data() {
 #[tokio::test(start_paused = true)]
 async fn listing_reads_each_unrelated_key_once_at_one_revision() {
     const KEYS: usize = 7000;
-    let kv = FakeKv(FakeStore::new());
+    let store = FakeStore::new();
     for number in 0..KEYS {
         let put = request::put(format!("items/{number}"), "tea");
-        kv.put(put).await.unwrap();
+        store.put(put).await.unwrap();
     }
-    assert!(registry(&kv.0).listing().await.unwrap().is_complete);
+    assert!(registry(&store).listing().await.unwrap().is_complete);
 
-    let mut pages = kv.0.take_reads();
+    let mut pages = store.take_reads();
     pages.retain(|read| read.request.keys_only && read.response.count > 0);
     let keys: usize = pages.iter().map(|page| page.response.kvs.len()).sum();
     assert_eq!(keys, KEYS);

@@ -1,12 +1,12 @@
 //! The keys in other layouts follow overrides, and make way for a team's own service.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use catena_client::{Kv, request};
+use framework::fake_store::{Availability, FakeStore};
 use rand::{SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use tokio::time::sleep;
 
-use super::fake_store::{Availability, FakeKv, FakeStore};
 use crate::{
     Instance, Layout, Override, RegisterOptions, Registration, Registry, RegistryOptions, Status,
 };
@@ -19,9 +19,9 @@ const LAYOUTS: [Layout; 4] = [
     Layout::GoZero,
 ];
 
-fn start() -> (Arc<FakeKv>, Registry) {
-    let store = Arc::new(FakeKv(FakeStore::new()));
-    let registry = Registry::new(store.clone(), RegistryOptions::default());
+fn start() -> (FakeStore, Registry) {
+    let store = FakeStore::new();
+    let registry = Registry::new(store.kv(), RegistryOptions::default());
     (store, registry.unwrap())
 }
 
@@ -141,11 +141,11 @@ async fn copies_are_never_listed_as_a_service() {
         let register = |id| registry.register_with_copies(user(id), options(&LAYOUTS));
         let _staying = register("a").await.unwrap();
         let leaving = register("b").await.unwrap();
-        store.0.set(Availability::Slow);
+        store.set(Availability::Slow);
 
         let change = async {
             sleep(Duration::from_secs(seconds)).await;
-            store.0.set(Availability::Up);
+            store.set(Availability::Up);
             leaving.deregister().await.unwrap();
             register("c").await.unwrap()
         };

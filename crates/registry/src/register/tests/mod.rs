@@ -2,7 +2,6 @@
 
 mod application_data;
 mod copies;
-pub(crate) mod fake_store;
 mod outage;
 mod right_instance;
 mod slow_store;

@@ -6,9 +6,9 @@ use std::{sync::Arc, time::Duration};
 
 use catena_client::{Kv, request};
 use catena_util::task::{join_all, spawn};
+use framework::fake_store::{Availability, FakeStore};
 use tokio::time::{Instant, sleep};
 
-use super::fake_store::{Availability, FakeKv, FakeStore};
 use crate::{
     Discovery, Instance, RegisterOptions, Registrar, Registration, RegistrationState, Registry,
     RegistryOptions, ServiceName,
@@ -32,8 +32,8 @@ pub(super) fn service() -> ServiceName {
     ServiceName::new("user").unwrap()
 }
 
-pub(super) fn registry(store: &Arc<FakeStore>) -> Registry {
-    Registry::new(Arc::new(FakeKv(store.clone())), RegistryOptions::default()).unwrap()
+pub(super) fn registry(store: &FakeStore) -> Registry {
+    Registry::new(store.kv(), RegistryOptions::default()).unwrap()
 }
 
 pub(super) fn instance(number: usize) -> Instance {
@@ -171,8 +171,8 @@ async fn instances_are_kept_after_a_restore_with_a_higher_revision() {
     let registry = registry(&store);
 
     // No process registers this instance again.
-    let kv = FakeKv(store.clone());
-    kv.put(request::put("/services/user/1", "h:1"))
+    store
+        .put(request::put("/services/user/1", "h:1"))
         .await
         .unwrap();
 

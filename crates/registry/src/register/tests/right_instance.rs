@@ -10,13 +10,11 @@ use catena_client::{
     pb::{LeaseGrantRequest, PutRequest},
     request,
 };
+use framework::fake_store::{Availability, FakeStore};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::time::sleep;
 
-use super::{
-    fake_store::{Availability, FakeKv, FakeStore},
-    outage::registry,
-};
+use super::outage::registry;
 use crate::{Discovery, Instance, Override, Registry, ServiceName, Status};
 
 /// Each service with the folder of its keys.
@@ -46,7 +44,7 @@ impl Program {
 }
 
 struct World {
-    store: Arc<FakeStore>,
+    store: FakeStore,
     caller: Registry,
     programs: Vec<Program>,
     drained: BTreeSet<(usize, String)>,
@@ -70,7 +68,7 @@ impl World {
     /// Starts any service on this port.
     async fn start(&mut self, listener: TcpListener) {
         listener.set_nonblocking(true).unwrap();
-        let kv = FakeKv(self.store.clone());
+        let kv = self.store.kv();
         let lease = self.rng.random_range(1000..i64::MAX);
         kv.lease_grant(LeaseGrantRequest {
             ttl: TTL_SECS,
@@ -146,7 +144,7 @@ impl World {
     }
 
     async fn settle(&self) {
-        let kv = FakeKv(self.store.clone());
+        let kv = self.store.kv();
         for _ in 0..SETTLE_SECS * 4 {
             for program in &self.programs {
                 while program.listener.accept().is_ok() {}
@@ -218,13 +216,11 @@ async fn callers_reach_exactly_the_living_instances_and_operators_see_them() {
 #[tokio::test(start_paused = true)]
 async fn key_of_a_drained_process_is_not_its_successor() {
     let store = FakeStore::new();
+    store.add_lease(7);
     let operator = registry(&store);
     let register = async || {
         let put = request::put("/services/shop/1", "10.0.0.1:80");
-        FakeKv(store.clone())
-            .put(PutRequest { lease: 7, ..put })
-            .await
-            .unwrap();
+        store.put(PutRequest { lease: 7, ..put }).await.unwrap();
     };
     let has_successor = async || {
         operator

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use catena_client::{Kv, request};
+use framework::fake_store::{Availability, FakeStore};
 use tokio::time::sleep;
 
-use super::{
-    fake_store::{Availability, FakeKv, FakeStore},
-    outage::{instance, register, registry, service},
-};
+use super::outage::{instance, register, registry, service};
 use crate::{Discovery, Layout, RegisterOptions};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -72,7 +70,7 @@ async fn discovery_follows_a_slow_store_without_repeating_its_reads() {
 
     store.take_reads();
     let put = request::put("/services/user/1", "h:1");
-    FakeKv(store.clone()).put(put).await.unwrap();
+    store.put(put).await.unwrap();
     sleep(MINUTE).await;
 
     let snapshot = registry.instances(&service()).await.unwrap();

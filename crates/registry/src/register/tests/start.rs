@@ -1,14 +1,12 @@
 //! Registrations and discovery that start while the store is down or the registry is closed.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use catena_util::task::spawn;
+use framework::fake_store::{Availability, FakeStore};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{
-    fake_store::{Availability, FakeKv, FakeStore},
-    outage::{instance, register, registry, service, wait_until_registered},
-};
+use super::outage::{instance, register, registry, service, wait_until_registered};
 use crate::{
     Discovery, Error, Layout, OnConflict, RegisterOptions, Registrar, RegistrationState, Registry,
     RegistryOptions,
@@ -154,7 +152,7 @@ async fn cached_instances_are_reported_once() {
     let dir = tempfile::tempdir().unwrap();
     let open = || {
         let options = RegistryOptions::default().with_cache_file(dir.path().join("cache.json"));
-        Registry::new(Arc::new(FakeKv(store.clone())), options).unwrap()
+        Registry::new(store.kv(), options).unwrap()
     };
     let before = open();
     let registration = register(&before, 1).await;

@@ -1,27 +1,27 @@
 //! A chat client for tests.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use catena_api::example::{Ack, Join, Leave, Message, message::Frame};
 use catena_middleware::error::Error;
 use catena_util::task::spawn;
+use framework::fake_store::FakeStore;
 use futures_util::StreamExt;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use super::memory_store::MemoryStore;
 use crate::chat::{ChatOptions, ChatService, ChatStream};
 
 /// Far longer than any time limit of the service. Time is paused, so that waiting costs nothing.
 const STEP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A new service on this store.
-pub(super) fn service(store: &Arc<MemoryStore>) -> ChatService {
+pub(super) fn service(store: &FakeStore) -> ChatService {
     ChatService::new(options(store))
 }
 
-pub(super) fn options(store: &Arc<MemoryStore>) -> ChatOptions {
+pub(super) fn options(store: &FakeStore) -> ChatOptions {
     ChatOptions::new(store.connect().kv(), "default")
 }
 

@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use catena_api::example::{Message, Ping, Pong, message::Frame};
 use catena_middleware::Deadline;
+use framework::fake_store::FakeStore;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
-use super::{
-    client::{Client, service},
-    memory_store::MemoryStore,
-};
+use super::client::{Client, service};
 use crate::chat::{ChatMetrics, ChatService, PEER_LOST, tests::client::options};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -24,7 +22,7 @@ fn with_frame(frame: Frame) -> Message {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_only_reads_stays() {
-    let service = service(&MemoryStore::new());
+    let service = service(&FakeStore::new());
     let mut client = Client::join(&service, "", None).await;
     for _ in 0..30 {
         let message = client.next_result().await.unwrap().unwrap();
@@ -34,7 +32,7 @@ async fn a_client_that_only_reads_stays() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_no_longer_answers_pings_is_removed() {
-    let service = service(&MemoryStore::new());
+    let service = service(&FakeStore::new());
     let mut client = Client::join(&service, "", None).await;
     for _ in 0..10 {
         let message = client.next_result().await.unwrap().unwrap();
@@ -49,7 +47,7 @@ async fn a_client_that_no_longer_answers_pings_is_removed() {
 #[tokio::test(start_paused = true)]
 async fn a_client_that_neither_reads_nor_sends_is_removed() {
     let metrics = ChatMetrics::default();
-    let options = options(&MemoryStore::new()).metrics(metrics.clone());
+    let options = options(&FakeStore::new()).metrics(metrics.clone());
     let service = ChatService::new(options);
     let mut hanging = Client::join(&service, "", None).await;
     let sending = Client::join(&service, "", None).await;
@@ -65,7 +63,7 @@ async fn a_client_that_neither_reads_nor_sends_is_removed() {
 
 #[tokio::test(start_paused = true)]
 async fn pings_of_clients_are_answered() {
-    let service = service(&MemoryStore::new());
+    let service = service(&FakeStore::new());
     let mut client = Client::connect(&service);
     client.send(with_frame(Frame::Ping(Ping {}))).await;
     assert!(matches!(client.next().await.frame, Some(Frame::Pong(_))));
@@ -73,7 +71,7 @@ async fn pings_of_clients_are_answered() {
 
 #[tokio::test(start_paused = true)]
 async fn streams_with_a_deadline_get_no_pings() {
-    let service = service(&MemoryStore::new());
+    let service = service(&FakeStore::new());
     let now = std::time::Instant::now();
     let deadline = Deadline::after(now, 60 * MINUTE).unwrap();
     let connected = deadline.enforce(async { Client::connect(&service) }).await;

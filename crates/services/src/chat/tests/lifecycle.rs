@@ -4,18 +4,16 @@ use std::time::Duration;
 
 use catena_middleware::error::reasons;
 use catena_telemetry::metrics::Registry;
+use framework::fake_store::FakeStore;
 use futures_util::{StreamExt, stream};
 use tokio::time::sleep;
 
-use super::{
-    client::{Client, options, service},
-    memory_store::MemoryStore,
-};
+use super::client::{Client, options, service};
 use crate::chat::{ChatMetrics, ChatService};
 
 #[tokio::test(start_paused = true)]
 async fn draining_tells_clients_where_to_resume() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let old = service(&store);
     let mut alice = Client::join(&old, "alice", None).await;
     alice.say("one").await;
@@ -40,7 +38,7 @@ async fn draining_tells_clients_where_to_resume() {
 
 #[tokio::test(start_paused = true)]
 async fn nothing_remains_of_clients_that_are_gone() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let registry = Registry::new().unwrap();
     let metrics = ChatMetrics::register(&registry).unwrap();
     let service = ChatService::new(options(&store).metrics(metrics));
@@ -54,7 +52,7 @@ async fn nothing_remains_of_clients_that_are_gone() {
     let text = || registry.render().unwrap();
     assert!(text().contains("\ncatena_chat_clients 10\n"), "{}", text());
     assert!(text().contains("\ncatena_chat_rooms 1\n"), "{}", text());
-    assert_eq!(store.watches(), 1, "clients share a watch");
+    assert_eq!(store.open_watches(), 1, "clients share a watch");
 
     // Some vanish, and some finish.
     let finished = clients.split_off(5).into_iter().map(Client::finish);
@@ -64,7 +62,7 @@ async fn nothing_remains_of_clients_that_are_gone() {
             .await;
     }
     drop(clients);
-    while store.watches() > 0 {
+    while store.open_watches() > 0 {
         tokio::task::yield_now().await;
     }
     assert!(text().contains("\ncatena_chat_clients 0\n"), "{}", text());
@@ -75,7 +73,7 @@ async fn nothing_remains_of_clients_that_are_gone() {
 #[tokio::test(start_paused = true)]
 async fn a_room_is_deleted_a_week_after_its_last_client_left() {
     const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let service = service(&store);
     let mut client = Client::join(&service, "alice", None).await;
     client.say("old").await;

@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use catena_api::example::{Message, message::Frame};
 use catena_middleware::error::Reason;
+use framework::fake_store::FakeStore;
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
-use super::{
-    client::{Client, join, service},
-    memory_store::MemoryStore,
-};
+use super::client::{Client, join, service};
 use crate::chat::{
     ALREADY_JOINED, EMPTY_MESSAGE, INVALID_MESSAGE_ID, INVALID_ROOM, INVALID_SENDER, JOIN_REQUIRED,
     MESSAGES_PER_SECOND, NAME_BYTES_MAX, TEXT_BYTES_MAX, TEXT_TOO_LONG, TOO_MANY_MESSAGES,
@@ -28,7 +26,7 @@ fn message(room: &str, from: &str, id: &str, text: &str) -> Message {
 
 #[tokio::test(start_paused = true)]
 async fn invalid_messages_end_the_stream_with_their_reason() {
-    let service = service(&MemoryStore::new());
+    let service = service(&FakeStore::new());
     let long_name = "n".repeat(NAME_BYTES_MAX + 1);
     let long_text = "t".repeat(TEXT_BYTES_MAX + 1);
     let mut long_join = join("alice", None);
@@ -71,7 +69,7 @@ async fn invalid_messages_end_the_stream_with_their_reason() {
 
 #[tokio::test(start_paused = true)]
 async fn the_longest_names_and_texts_are_accepted() {
-    let service = service(&MemoryStore::new());
+    let service = service(&FakeStore::new());
     let name = "/".repeat(NAME_BYTES_MAX);
     let text = "t".repeat(TEXT_BYTES_MAX);
     let mut client = Client::connect(&service);
@@ -86,7 +84,7 @@ async fn the_longest_names_and_texts_are_accepted() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_has_one_room() {
-    let service = service(&MemoryStore::new());
+    let service = service(&FakeStore::new());
     for second in [join("alice", None), message("other", "alice", "", "t")] {
         let mut client = Client::join(&service, "alice", None).await;
         client.send(second).await;
@@ -97,7 +95,7 @@ async fn a_stream_has_one_room() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_may_send_20_messages_per_second() {
-    let service = service(&MemoryStore::new());
+    let service = service(&FakeStore::new());
     let mut client = Client::join(&service, "alice", None).await;
     for number in 0..20 {
         client.say(&number.to_string()).await;
@@ -111,7 +109,7 @@ async fn a_client_may_send_20_messages_per_second() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_was_silent_may_not_send_more_at_once() {
-    let service = service(&MemoryStore::new());
+    let service = service(&FakeStore::new());
     let mut client = Client::join(&service, "alice", None).await;
     sleep(Duration::from_secs(5)).await;
     // The next message is always waiting when the service has stored the previous one.

@@ -5,17 +5,15 @@ use catena_api::example::{
     message::Frame,
 };
 use catena_util::task::spawn;
+use framework::fake_store::FakeStore;
 use futures_util::{StreamExt, stream};
 
-use super::{
-    client::{Client, join, numbers, service},
-    memory_store::MemoryStore,
-};
+use super::client::{Client, join, numbers, service};
 use crate::chat::{HISTORY_MAX, MESSAGE_ID_REUSED};
 
 #[tokio::test(start_paused = true)]
 async fn services_on_one_store_share_rooms_and_their_order() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let mut alice = Client::join(&service(&store), "alice", None).await;
     let mut bob = Client::join(&service(&store), "bob", None).await;
     for number in 0..10 {
@@ -33,7 +31,7 @@ async fn services_on_one_store_share_rooms_and_their_order() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_resumes_without_gap_or_repetition() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let (first, second) = (service(&store), service(&store));
     let sender = Client::join(&first, "alice", None).await;
     let mut reader = Client::join(&second, "bob", None).await;
@@ -59,7 +57,7 @@ async fn a_client_resumes_without_gap_or_repetition() {
 
 #[tokio::test(start_paused = true)]
 async fn a_message_that_is_sent_again_appears_once() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let mut reader = Client::join(&service(&store), "reader", None).await;
     let mut acks = Vec::new();
     for _ in 0..2 {
@@ -85,7 +83,7 @@ async fn a_message_that_is_sent_again_appears_once() {
 
 #[tokio::test(start_paused = true)]
 async fn rooms_are_separate() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let service = service(&store);
     let mut reader = Client::join(&service, "reader", None).await;
 
@@ -110,7 +108,7 @@ async fn rooms_are_separate() {
 
 #[tokio::test(start_paused = true)]
 async fn a_room_keeps_its_last_messages() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let service = service(&store);
     let count = HISTORY_MAX as u32 + 201;
     let sender = Client::join(&service, "alice", None).await;
@@ -136,7 +134,7 @@ async fn a_room_keeps_its_last_messages() {
 /// A generated client that sends some messages and reads until the stream ends.
 #[tokio::test(start_paused = true)]
 async fn a_plain_client_gets_its_messages_and_the_end() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let mut client = ChatServiceClient::new(ChatServiceServer::new(service(&store)));
     let say = |text: &str| Message {
         room: "hall".to_owned(),
@@ -164,7 +162,7 @@ async fn a_plain_client_gets_its_messages_and_the_end() {
 
 #[tokio::test(start_paused = true)]
 async fn another_text_with_a_used_id_is_refused() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let mut client = Client::join(&service(&store), "alice", None).await;
     let message = |text: &str| Message {
         id: "1".to_owned(),

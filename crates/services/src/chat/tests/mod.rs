@@ -4,7 +4,6 @@ mod client;
 mod heartbeats;
 mod lifecycle;
 mod limits;
-mod memory_store;
 mod messages;
 mod slow_readers;
 mod store_failures;

@@ -1,25 +1,17 @@
 //! The policies for slow readers.
 
-use std::sync::Arc;
-
 use catena_api::example::message::Frame;
 use catena_util::task::spawn;
+use framework::fake_store::FakeStore;
 
-use super::{
-    client::{Client, numbers, options},
-    memory_store::MemoryStore,
-};
+use super::client::{Client, numbers, options};
 use crate::chat::{ChatMetrics, ChatService, SLOW_CONSUMER, SlowReaderPolicy};
 
 const MESSAGES: u32 = 400;
 
 /// Sends messages to a client that reads none of them, and to one that reads all. Returns the
 /// former.
-async fn slow_reader(
-    store: &Arc<MemoryStore>,
-    policy: SlowReaderPolicy,
-    metrics: &ChatMetrics,
-) -> Client {
+async fn slow_reader(store: &FakeStore, policy: SlowReaderPolicy, metrics: &ChatMetrics) -> Client {
     let options = options(store).slow_readers(policy).metrics(metrics.clone());
     let service = ChatService::new(options);
     let slow = Client::join(&service, "slow", None).await;
@@ -34,7 +26,7 @@ async fn slow_reader(
 
 #[tokio::test(start_paused = true)]
 async fn throttled_clients_get_everything() {
-    let (store, metrics) = (MemoryStore::new(), ChatMetrics::default());
+    let (store, metrics) = (FakeStore::new(), ChatMetrics::default());
     let mut slow = slow_reader(&store, SlowReaderPolicy::Throttle, &metrics).await;
     assert_eq!(slow.texts(MESSAGES as usize).await, numbers(0..MESSAGES));
     assert_eq!(metrics.dropped.get(), 0);
@@ -42,7 +34,7 @@ async fn throttled_clients_get_everything() {
 
 #[tokio::test(start_paused = true)]
 async fn the_oldest_messages_are_dropped_with_a_notice() {
-    let (store, metrics) = (MemoryStore::new(), ChatMetrics::default());
+    let (store, metrics) = (FakeStore::new(), ChatMetrics::default());
     let mut slow = slow_reader(&store, SlowReaderPolicy::DropOldest, &metrics).await;
     let mut before = Vec::new();
     let skipped_to = loop {
@@ -72,7 +64,7 @@ async fn the_oldest_messages_are_dropped_with_a_notice() {
 
 #[tokio::test(start_paused = true)]
 async fn slow_clients_are_disconnected() {
-    let (store, metrics) = (MemoryStore::new(), ChatMetrics::default());
+    let (store, metrics) = (FakeStore::new(), ChatMetrics::default());
     let mut slow = slow_reader(&store, SlowReaderPolicy::Disconnect, &metrics).await;
     assert_eq!(metrics.clients.get(), 1, "only the fast one remains");
     let error = slow.error().await;
@@ -82,7 +74,7 @@ async fn slow_clients_are_disconnected() {
 /// While a client reads the history it has many unread messages, but is not slow.
 #[tokio::test(start_paused = true)]
 async fn clients_that_read_the_history_are_not_slow() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let policy = SlowReaderPolicy::Disconnect;
     let service = ChatService::new(options(&store).slow_readers(policy));
     let sender = Client::join(&service, "sender", None).await;

@@ -4,18 +4,16 @@ use std::time::Duration;
 
 use catena_api::example::message::Frame;
 use catena_middleware::error::reasons;
+use framework::fake_store::{Availability, FakeStore};
 use tokio::time::sleep;
 
-use super::{
-    client::{Client, numbers, service},
-    memory_store::MemoryStore,
-};
+use super::client::{Client, numbers, service};
 use crate::chat::{ChatOptions, ChatService};
 
 #[tokio::test(start_paused = true)]
 async fn a_room_continues_after_an_outage_without_gap_or_repetition() {
     for missed in [0, 10, 300] {
-        let store = MemoryStore::new();
+        let store = FakeStore::new();
         let connection = store.connect();
         let interrupted = ChatService::new(ChatOptions::new(connection.kv(), "default"));
         let mut reader = Client::join(&interrupted, "reader", None).await;
@@ -24,13 +22,13 @@ async fn a_room_continues_after_an_outage_without_gap_or_repetition() {
         sender.say_numbers(0..5).await;
         assert_eq!(reader.texts(5).await, numbers(0..5));
 
-        connection.set_up(false);
+        connection.set(Availability::Refused);
         let sender = Client::join(&other, "sender", None).await;
         sender.say_numbers(5..5 + missed).await;
         let mut refused = Client::join(&interrupted, "new", None).await;
         refused.say("refused").await;
         assert!(refused.error().await.is(&reasons::UNAVAILABLE));
-        connection.set_up(true);
+        connection.set(Availability::Up);
 
         let sender = Client::join(&other, "sender", None).await;
         sender.say_numbers(5 + missed..10 + missed).await;
@@ -41,14 +39,14 @@ async fn a_room_continues_after_an_outage_without_gap_or_repetition() {
 
 #[tokio::test(start_paused = true)]
 async fn a_message_survives_a_short_outage() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let connection = store.connect();
     let service = ChatService::new(ChatOptions::new(connection.kv(), "default"));
     let mut client = Client::join(&service, "alice", None).await;
-    connection.set_up(false);
+    connection.set(Availability::Refused);
     client.say("one").await;
     sleep(Duration::from_secs(2)).await;
-    connection.set_up(true);
+    connection.set(Availability::Up);
     assert_eq!(client.next_text().await.text, "one");
 }
 
@@ -64,7 +62,7 @@ async fn expect_new_message_after(client: &mut Client, seq: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn a_room_continues_in_a_restored_store() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let service = service(&store);
     let mut reader = Client::join(&service, "reader", None).await;
     let sender = Client::join(&service, "sender", None).await;
@@ -82,7 +80,7 @@ async fn a_room_continues_in_a_restored_store() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_has_resumed_gets_new_messages_after_a_restore() {
-    let store = MemoryStore::new();
+    let store = FakeStore::new();
     let service = service(&store);
     let mut sender = Client::join(&service, "sender", None).await;
     sender.say("kept").await;
