@@ -1,11 +1,12 @@
-//! TLS for services, and for the clients that call other services.
+//! TLS for services, and for the clients that call other services or the store.
 
 use std::path::PathBuf;
 
+use catena_client::RemoteBuilder;
 use catena_middleware::serve::{MoreCertificates, ServerTls, ServerTlsFiles};
 use catena_registry::channel::{ChannelOptions, Identity, Roots, TlsOptions};
 
-use crate::StartError;
+use crate::{Settings, StartError};
 
 /// The settings for TLS: paths of files in PEM format. An empty path means that the file is not
 /// set.
@@ -91,5 +92,31 @@ impl TlsSettings {
             }),
             ..ChannelOptions::default()
         }
+    }
+}
+
+impl Settings {
+    /// Applies `--cacert`, `--cert` and `--key`.
+    pub(crate) fn with_store_tls(
+        &self,
+        mut store: RemoteBuilder,
+    ) -> Result<RemoteBuilder, StartError> {
+        let tls = &self.store_tls;
+        if !tls.ca.is_empty() {
+            let ca = std::fs::read(&tls.ca).map_err(|error| {
+                StartError::Setting(format!("cannot read --cacert {}: {error}", tls.ca))
+            })?;
+            store = store.ca_certificate(ca);
+        }
+
+        match (tls.certificate.as_str(), tls.key.as_str()) {
+            ("", "") => {}
+            ("", _) | (_, "") => {
+                let text = "--cert and --key belong together: set both, or neither";
+                return Err(StartError::Setting(text.to_owned()));
+            }
+            (certificate, key) => store = store.client_certificate_files(certificate, key),
+        }
+        Ok(store)
     }
 }

@@ -12,10 +12,10 @@ use catena_terminal::print_to_stderr;
 use catena_text::trim;
 
 use crate::{
-    archive::Manifest,
+    archive::{self, Manifest},
     blocking,
     bucket::{self, Bucket},
-    command::unpack_and_check,
+    contents,
 };
 
 /// The variable for `--bucket`. It is not that of the service, so that a trial in the administrator's
@@ -112,4 +112,17 @@ fn is_encrypted(path: &Path) -> bool {
             .and_then(|file| file.read_exact_at(&mut start, 0))
             .is_ok()
         && start == *AGE_HEADER
+}
+
+/// Creates the files of a backup in `work`, and checks them.
+pub(crate) async fn unpack_and_check(
+    file: &Path,
+    work: &Path,
+    modules: &[&'static dyn Module],
+) -> Result<Manifest> {
+    print_to_stderr("verifying the backup");
+    let mut manifest = archive::unpack(file, Some(work)).await?;
+    archive::check_contents(&manifest.files, work).await?;
+    contents::check_buckets(&mut manifest, work, modules).await?;
+    Ok(manifest)
 }
