@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::sources::production;
 
 /// The crates that follow the rule.
-const CRATES: &[&str] = &["auth", "console", "deploy"];
+const CRATES: &[&str] = &["auth", "console", "deploy", "gateway"];
 
 /// The top-level modules of a crate, each with the modules that it imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;

@@ -23,8 +23,9 @@ use http::{Method, Request, StatusCode, Uri};
 use tower::{ServiceExt, util::MapRequestLayer};
 
 use crate::{
-    LiveFeatures, UserClient, nacos,
-    routes::{self, Group},
+    LiveFeatures, UserClient, access,
+    endpoints::{self, Group},
+    nacos, routes,
 };
 
 /// The names of the middleware: for all requests, for requests to gateways, for the gateway's own
@@ -138,13 +139,13 @@ pub(crate) fn definition_of(
     };
     service
         .forms_below(nacos::PREFIX)
-        .map_access(routes::access::with_defaults)
+        .map_access(access::with_defaults)
 }
 
 /// The groups of the table in which a [`route_finder`] has a route.
 fn served_groups(finder: &Router) -> Vec<Group> {
     let finder = finder.clone().fallback(async || StatusCode::NOT_FOUND);
-    let served = routes::DOCUMENTED.iter().filter_map(|route| {
+    let served = endpoints::DOCUMENTED.iter().filter_map(|route| {
         let request = Request::get(route.path.replace(['{', '}'], "")).method(route.method);
         let request = request.body(Body::empty()).ok()?;
         // The finder calls no handler, so it never waits.
@@ -186,8 +187,8 @@ async fn toggle_trailing_slash(uri: &Uri, finder: Router) -> Option<String> {
         None => format!("{path}/"),
     };
 
-    let mut known = routes::DOCUMENTED.iter();
-    let known = known.find(|route| routes::matches(route.path, &other))?;
+    let mut known = endpoints::DOCUMENTED.iter();
+    let known = known.find(|route| endpoints::matches(route.path, &other))?;
     // Every gateway serves the routes of the process. `finder` does not have those that the
     // middleware serves before the router.
     if known.group != Group::Process {

@@ -3,7 +3,7 @@
 //! | you want to know | look at |
 //! |---|---|
 //! | the steps of a request, in their order | `steps.rs` |
-//! | which routes the gateway serves itself | [`routes::TABLE`], `routes/` |
+//! | which routes the gateway serves itself | [`routes::TABLE`], `endpoints/`, and `routes/` for the handlers |
 //! | how these routes are documented for users | [`routes::openapi`] |
 //! | how configured routes pass requests on to other services | [`routing`] |
 //! | how a built-in service declares its routes | [`LiveFeatures::serve_annotated`] |
@@ -30,11 +30,13 @@
 #[cfg(test)]
 extern crate self as catena_gateway;
 
+mod access;
+mod acme_challenge;
 pub mod chat;
 pub mod config_api;
-mod cross_checks;
 mod deprecated;
 mod digest;
+mod endpoints;
 mod gateway;
 mod https;
 mod idempotency;
@@ -46,6 +48,7 @@ mod module;
 pub mod nacos;
 mod obstacles;
 mod page;
+mod parsed;
 pub mod policies;
 mod readiness;
 pub mod routes;
@@ -58,6 +61,8 @@ pub mod transcode;
 mod user_client;
 pub mod web;
 
+#[doc(hidden)]
+pub use access::annotated_operations;
 pub use catena_app::{NO_INSTANCE, balanced_transport};
 pub use catena_middleware::extract;
 #[doc(hidden)]
@@ -66,12 +71,16 @@ pub use deprecated::{UserCalls, balanced};
 pub use gateway::{Gateway, GatewayOptions, MIDDLEWARE, definition};
 #[doc(hidden)]
 pub use https::redirect_address;
-pub use live::{LiveFeatureSettings, LiveFeatures};
+pub use live::LiveFeatures;
 #[doc(hidden)]
 pub use module::GatewayModule;
+pub use routing::document::LiveFeatureSettings;
 #[doc(hidden)]
-pub use routes::access::{annotated_operations, explain_access};
+pub use routing::survey::explain_access;
 #[doc(hidden)]
 pub use steps::STEPS;
 pub use transcode::annotated_routes;
 pub use user_client::UserClient;
+
+/// The name of the gateway in `catena run`, in flags and in configuration documents.
+const NAME: &str = "gateway";

@@ -3,43 +3,25 @@
 use std::sync::Arc;
 
 use axum::Router;
-use catena_app::{App, UpstreamSettings};
+use catena_app::App;
 use catena_middleware::{
     chain::{FindRules, RequestHandler},
     lifecycle::record_route,
 };
 use catena_redis::Redis;
-use catena_transcode::{AnnotatedRoutes, DescriptorSets, Transcoder};
-use serde::Deserialize;
+use catena_transcode::{AnnotatedRoutes, Transcoder};
 use tower::util::MapRequestLayer;
 
 use crate::{
+    LiveFeatureSettings,
     idempotency::IdempotencyKeys,
     jobs::Jobs,
-    policies::{Policies, PolicySettings},
-    routing::{RouteOptions, Routing, RoutingSettings, Sender},
+    policies::Policies,
+    routing::{RouteOptions, Routing, Sender},
     steps::{self, Steps},
     transcode::own_paths,
-    web::{Web, WebSettings},
+    web::Web,
 };
-
-/// The settings of the features: the keys `routes`, `descriptor-sets`, `upstreams`, `policies` and
-/// `web` of the table `gateway`.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct LiveFeatureSettings {
-    /// The routes to other services.
-    pub routes: RoutingSettings,
-    /// The schemas of gRPC services without reflection.
-    #[serde(rename = "descriptor-sets")]
-    pub descriptor_sets: DescriptorSets,
-    /// How calls to services are protected.
-    pub upstreams: UpstreamSettings,
-    /// The protection from overload.
-    pub policies: PolicySettings,
-    /// The features for browsers.
-    pub web: WebSettings,
-}
 
 /// The features. Clones share them.
 #[derive(Clone)]
@@ -136,19 +118,5 @@ impl LiveFeatures {
         });
         self.jobs.start(&self.app, steps.clone());
         steps.into_handler()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn all_settings_are_optional() {
-        for settings in [json!({}), json!({"policies": {}}), json!({"routes": []})] {
-            serde_json::from_value::<LiveFeatureSettings>(settings).unwrap();
-        }
     }
 }

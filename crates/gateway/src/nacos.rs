@@ -13,7 +13,7 @@ use catena_app::{
 };
 use catena_middleware::{Limits, admit::body::BodyLimits, serve::Threads};
 
-use crate::https::Certificates;
+use crate::{https::Certificates, settings::NACOS_PORT};
 #[doc(hidden)]
 pub use catena_nacos::{GRPC_PORT_OFFSET, Server};
 pub use catena_nacos::{PREFIX, naming_router, router};
@@ -31,8 +31,6 @@ pub const LISTEN_SETTING: &str = "gateway.nacos-listen";
 
 const LISTEN_FLAG: &str = "--gateway-nacos-listen";
 
-const HTTP_PORT: u16 = 8848;
-
 /// The default for the largest request to that port. In a form, each byte of a document can take three.
 const BODY_BYTES_MAX: u64 = 5 << 20;
 
@@ -42,27 +40,10 @@ pub fn address(values: &Values) -> Option<String> {
     match values.text(LISTEN_SETTING) {
         "" if values.text(FLAG.name) == "true" => {
             let (host, _port) = values.text("gateway.listen").rsplit_once(':')?;
-            Some(format!("{host}:{HTTP_PORT}"))
+            Some(format!("{host}:{NACOS_PORT}"))
         }
         "" => None,
         address => Some(address.to_owned()),
-    }
-}
-
-/// Parses the address of the HTTP port. Clients derive the gRPC port from it, so it cannot be 0.
-pub(crate) fn parse_address(text: &str) -> Result<String, String> {
-    let port_max = u16::MAX - GRPC_PORT_OFFSET;
-    let is_valid = |port: &str| {
-        port.parse()
-            .is_ok_and(|port: u16| (1..=port_max).contains(&port))
-    };
-    match text.rsplit_once(':') {
-        None if text.is_empty() => Ok(String::new()),
-        Some(("", port)) if is_valid(port) => Ok(format!("0.0.0.0:{port}")),
-        Some((_, port)) if is_valid(port) => Ok(text.to_owned()),
-        Some(_) | None => Err(format!(
-            "expected a host and a port from 1 to {port_max}, such as 127.0.0.1:{HTTP_PORT}"
-        )),
     }
 }
 

@@ -9,7 +9,7 @@ use catena_redis::Redis;
 
 use parking_lot::Mutex;
 
-use crate::{LiveFeatureSettings, https::Certificates, module::NAME, routing::read_page};
+use crate::{LiveFeatureSettings, NAME, https::Certificates, routing::read_page};
 
 const REDIS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -10,7 +10,7 @@ use catena_app::{
 use catena_registry::channel::Channel;
 use tokio_util::sync::CancellationToken;
 
-use crate::module::NAME;
+use crate::NAME;
 
 /// How often a gateway that is not ready asks the store for instances of built-in services.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);

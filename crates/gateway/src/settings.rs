@@ -8,9 +8,10 @@ use catena_middleware::{
     admit::{body::BodyLimits, target::HeadLimits},
     serve::ConnectionLimits,
 };
+use catena_nacos::GRPC_PORT_OFFSET;
 use catena_redis::RedisUrl;
 
-use crate::{nacos, routing::RouteOptions};
+use crate::routing::RouteOptions;
 
 /// The range of `body-bytes-max`. Each request can use this much memory.
 const BODY_BYTES: RangeInclusive<u64> = 1..=64 << 20;
@@ -126,12 +127,15 @@ pub(crate) const NACOS_SEPARATE_GROUPS: TypedKey<bool> = Key::boolean(
 )
 .typed();
 
+/// The usual HTTP port of Nacos.
+pub(crate) const NACOS_PORT: u16 = 8848;
+
 const NACOS_LISTEN: Key = Key::new(
     "nacos-listen",
     "HOST:PORT",
     "Like --nacos, but at this address, with gRPC on its port + 1000",
 )
-.parse(nacos::parse_address);
+.parse(nacos_address);
 
 pub(crate) const REDIS: TypedKey<Option<String>> = Key::new(
     "redis",
@@ -342,6 +346,24 @@ fn folders(text: &str) -> Result<String, String> {
                 .to_owned(),
         ),
         false => Ok(text.to_owned()),
+    }
+}
+
+/// Parses the address of the HTTP port for Nacos. Clients derive the gRPC port from it, so it
+/// cannot be 0.
+fn nacos_address(text: &str) -> Result<String, String> {
+    let port_max = u16::MAX - GRPC_PORT_OFFSET;
+    let is_valid = |port: &str| {
+        port.parse()
+            .is_ok_and(|port: u16| (1..=port_max).contains(&port))
+    };
+    match text.rsplit_once(':') {
+        None if text.is_empty() => Ok(String::new()),
+        Some(("", port)) if is_valid(port) => Ok(format!("0.0.0.0:{port}")),
+        Some((_, port)) if is_valid(port) => Ok(text.to_owned()),
+        Some(_) | None => Err(format!(
+            "expected a host and a port from 1 to {port_max}, such as 127.0.0.1:{NACOS_PORT}"
+        )),
     }
 }
 

@@ -35,10 +35,11 @@ use http::HeaderName;
 use tower::ServiceExt;
 
 use crate::{
+    endpoints::RESERVED_PATHS,
     idempotency,
     jobs::{JobHandler, Jobs},
     policies::{Policies, Quota},
-    routing::{FoundRoute, RESERVED_PATHS, Routing, Sender},
+    routing::{FoundRoute, Routing, Sender},
 };
 
 /// The name of each step, and what it does. A test checks the order of those that can refuse a request.

@@ -4,7 +4,7 @@ pub use catena_transcode::{
     DescriptorSets, GrpcMethod, Transcoder, UNKNOWN_METHOD, WEBSOCKET_REQUIRED,
 };
 
-use crate::routes::TABLE;
+use crate::endpoints::TABLE;
 
 /// Lists the routes that the annotations `google.api.http` of gRPC services declare: the HTTP
 /// method, the path, and the gRPC method as `package.Service/Method`.

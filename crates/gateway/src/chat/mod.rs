@@ -38,8 +38,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::{conversation::Chat, json::JsonCache};
 use crate::{
+    endpoints::{CHAT, CHAT_SCRIPT},
     page,
-    routes::{CHAT, CHAT_SCRIPT},
 };
 
 /// The path. [`RouteLimits`](catena_middleware::RouteLimits) must exempt it from time limits.

@@ -9,7 +9,7 @@ use catena_middleware::fixed_route::with_timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{document, events, gray, history, other_name};
-use crate::routes::{
+use crate::endpoints::{
     COMPARE_VERSIONS, DELETE_DOCUMENT, DELETE_GRAY_RULE, DELETE_SCHEMA, FOLLOW_DOCUMENTS,
     LIST_DOCUMENTS, LIST_GRAY_RULES, LIST_LISTENERS, LIST_VERSIONS, PROMOTE_GRAY_RULE,
     PUBLISH_DOCUMENT, READ_DOCUMENT, READ_VERSION, ROLL_BACK, SET_GRAY_RULE, SET_SCHEMA,

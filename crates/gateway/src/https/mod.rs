@@ -1,10 +1,8 @@
 //! HTTPS for the clients of a gateway: its certificates, and the port for plain HTTP.
 
 mod certificates;
-mod challenge;
 mod redirect;
 
 pub(crate) use certificates::Certificates;
-pub(crate) use challenge::Challenge;
 pub use redirect::redirect_address;
 pub(crate) use redirect::redirect_service;

@@ -19,8 +19,7 @@ use catena_middleware::{
 use http::StatusCode;
 use tower::Layer;
 
-use super::Challenge;
-use crate::routing::permanent_redirect;
+use crate::{acme_challenge::Challenge, routing::permanent_redirect};
 
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;

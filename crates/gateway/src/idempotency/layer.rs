@@ -27,7 +27,7 @@ use super::{
     records::{IDEMPOTENCY_KEY_IN_USE, JobLease, RUNNING_MAX, Record, Records, RunningRecord},
     response::StoredResponse,
 };
-use crate::{policies::Admission, routes::DOCUMENTED};
+use crate::{endpoints::DOCUMENTED, policies::Admission};
 
 /// The number of requests with a key that a user can send at once to one gateway, and again per day
 /// after that. Each key needs space in the store for a day.

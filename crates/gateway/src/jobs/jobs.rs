@@ -31,7 +31,7 @@ use super::{
     status::{JobStatus, read_job},
     store::{JobStore, job_name},
 };
-use crate::{routes::READ_JOB, routing::Routing};
+use crate::{endpoints::READ_JOB, routing::Routing};
 
 /// The largest request body. The store accepts requests of up to 1.5 MiB.
 const BODY_BYTES_MAX: usize = 1 << 20;

@@ -34,4 +34,3 @@ mod store;
 
 pub(crate) use executor::JobHandler;
 pub(crate) use jobs::Jobs;
-pub(crate) use status::JOB_NOT_FOUND;

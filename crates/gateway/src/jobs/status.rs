@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::extract::State;
 use catena_middleware::{
     Success,
-    error::{Error, Reason, Result},
+    error::{Error, Result},
     extract::Param,
 };
 use http::request::Parts;
@@ -17,15 +17,7 @@ use super::{
     response::JobResponse,
     store::{JobState, job_name},
 };
-use crate::idempotency;
-
-/// The job does not exist, has expired, or belongs to another user.
-pub(crate) static JOB_NOT_FOUND: Reason = Reason::new(
-    404,
-    "JOB_NOT_FOUND",
-    "任务不存在或已过期",
-    "the job does not exist or has expired",
-);
+use crate::{endpoints::JOB_NOT_FOUND, idempotency};
 
 /// A job, as clients see it.
 #[derive(Serialize)]

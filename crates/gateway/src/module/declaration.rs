@@ -12,11 +12,10 @@ use catena_app::{
 
 use super::{start::start, tables};
 use crate::{
-    LiveFeatureSettings, cross_checks,
+    LiveFeatureSettings, NAME,
     https::{Certificates, redirect_address},
     key_places::KEY_PLACES,
-    module::NAME,
-    routing::EXTERNAL,
+    routing::{EXTERNAL, document::cross_checks},
     settings::{ACCESS_LOG, ACCESS_LOG_FORMAT, GLOBAL_ENDPOINTS, REGION, SETTINGS, START_PAGE},
     transcode::{annotated_routes, own_paths},
 };

@@ -21,5 +21,3 @@ mod start;
 mod tables;
 
 pub use declaration::GatewayModule;
-
-pub(crate) const NAME: &str = "gateway";

@@ -17,10 +17,9 @@ use super::{
     tables::table_reader,
 };
 use crate::{
-    LiveFeatures, chat, config_api,
+    LiveFeatures, NAME, chat, config_api,
     gateway::definition_of,
     https::{Certificates, redirect_address, redirect_service},
-    module::NAME,
     nacos,
     obstacles::Obstacles,
     readiness,

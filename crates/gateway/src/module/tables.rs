@@ -8,7 +8,8 @@ use catena_app::{
 };
 
 use crate::{
-    LiveFeatureSettings, cross_checks, module::NAME, obstacles::Obstacles, settings::NACOS,
+    LiveFeatureSettings, NAME, obstacles::Obstacles, routing::document::cross_checks,
+    settings::NACOS,
 };
 
 const OPEN_CONFIGURATION: &str = "the clients that this route refuses can still replace it, through \

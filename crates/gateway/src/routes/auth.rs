@@ -3,33 +3,11 @@
 
 use axum::{Extension, Json as PlainJson, Router, extract::State};
 use catena_app::auth::{Authenticator, Tokens};
-use catena_middleware::{
-    Success,
-    error::Result,
-    extract::Json,
-    observe::Peer,
-    validate::{Field, Rule},
-};
+use catena_middleware::{Success, error::Result, extract::Json, observe::Peer};
 use http::StatusCode;
 use serde::Serialize;
 
-use super::{LOG_IN, LOG_OUT, PUBLIC_KEYS, REFRESH};
-
-pub(super) static USERNAME: Field = Field::new(
-    "username",
-    "用户名",
-    &[Rule::Required, Rule::NotBlank, Rule::MaxChars(128)],
-);
-
-/// The length is limited, because hashing a long password takes long.
-pub(super) static PASSWORD: Field =
-    Field::new("password", "密码", &[Rule::Required, Rule::MaxChars(1024)]);
-
-pub(super) static REFRESH_TOKEN: Field = Field::new(
-    "refresh_token",
-    "刷新令牌",
-    &[Rule::Required, Rule::NotBlank],
-);
+use crate::endpoints::{LOG_IN, LOG_OUT, PASSWORD, PUBLIC_KEYS, REFRESH, REFRESH_TOKEN, USERNAME};
 
 /// The routes for clients that log in.
 #[inline]

@@ -8,10 +8,10 @@ use catena_middleware::{Error, Result, reasons};
 use catena_registry::Instance;
 use serde::Serialize;
 
-use super::PROMETHEUS_TARGETS;
+use crate::endpoints::PROMETHEUS_TARGETS;
 
 /// The path. Searching a large store for services can take longer than other requests may.
-pub const PATH: &str = "/v1/prometheus/targets";
+pub const PATH: &str = PROMETHEUS_TARGETS.path;
 
 /// The route.
 #[inline]

@@ -2,11 +2,13 @@
 
 use axum::Router;
 
-use super::{
-    CHANGE_USER, CREATE_USER, DELETE_USER, GET_USER, LIST_USERS, PING, READ_USER, REPLACE_USER,
-    get_user, ping, users,
+use super::{get_user, ping, users};
+use crate::{
+    UserClient,
+    endpoints::{
+        CHANGE_USER, CREATE_USER, DELETE_USER, GET_USER, LIST_USERS, PING, READ_USER, REPLACE_USER,
+    },
 };
-use crate::UserClient;
 
 /// The router for the routes with handlers in this module. The middleware serves `/healthz`,
 /// `/readyz` and `/metrics`.

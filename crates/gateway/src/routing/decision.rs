@@ -13,7 +13,7 @@ use super::{
     RouteSettings, RoutingSettings, files, own_endpoints::is_own_path, preflight,
     restrictions::Restrictions, site::Site, table::RouteTable,
 };
-use crate::{routes::Group, web::SiteSettings};
+use crate::{endpoints::Group, web::SiteSettings};
 
 /// The routes and sites of one version of the settings.
 #[derive(Default)]

@@ -16,7 +16,7 @@ use super::{
     identity::{Gatekeeper, HeaderGuard, VerifiedHeaders},
     reply, start_page,
 };
-use crate::https::Challenge;
+use crate::acme_challenge::Challenge;
 
 /// An extension of the request, from the choice of the route until the request is served.
 #[derive(Clone)]

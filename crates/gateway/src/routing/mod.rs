@@ -31,6 +31,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `settings` | the settings above |
+//! | `document` | the routes with the other tables, and the checks that they fit together |
 //! | `decision` | decides which route gets a request, and whether it is refused |
 //! | `table` | finds the routes that match a request |
 //! | `own_endpoints` | keeps broad routes from taking over logins and configuration |
@@ -47,6 +48,7 @@
 //! the gateway's own router. `steps.rs` has the order of all steps.
 
 mod decision;
+pub(crate) mod document;
 mod files;
 mod forward;
 mod found_route;
@@ -75,10 +77,9 @@ pub(crate) use files::read_page;
 pub(crate) use found_route::FoundRoute;
 pub(crate) use options::RouteOptions;
 pub(crate) use reply::permanent_redirect;
-pub(crate) use router::RESERVED_PATHS;
 pub use router::Routing;
 pub use row::RouteRow;
-pub(crate) use settings::{EXTERNAL, networks};
+pub(crate) use settings::EXTERNAL;
 pub use settings::{RouteSettings, RoutingSettings};
 use single_writer::SingleWriter;
 pub(crate) use start_page::StartPage;

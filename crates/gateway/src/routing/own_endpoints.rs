@@ -9,8 +9,8 @@ use catena_app::auth::{AuthSettings, is_broad};
 use catena_middleware::path::{PathPattern, PathTree};
 use http::{Method, Request};
 
-use super::{RESERVED_PATHS, RouteSettings};
-use crate::routes::{DOCUMENTED, DocumentedRoute, Group, PUBLIC_KEYS};
+use super::RouteSettings;
+use crate::endpoints::{DOCUMENTED, DocumentedRoute, Group, PUBLIC_KEYS, RESERVED_PATHS};
 
 /// One route of the table for each path.
 static ENDPOINTS: LazyLock<PathTree<Option<&'static DocumentedRoute>>> = LazyLock::new(|| {

@@ -37,10 +37,7 @@ use super::{
     settings::Address,
     start_page::StartPage,
 };
-use crate::{https::Challenge, routes::Group, web::SiteSettings};
-
-/// Paths that always belong to the gateway. Configured routes do not apply to them.
-pub(crate) const RESERVED_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
+use crate::{acme_challenge::Challenge, endpoints::Group, web::SiteSettings};
 
 /// The configured routes. Clones share them.
 #[derive(Clone)]

@@ -4,7 +4,7 @@ use catena_app::auth::AuthSettings;
 use serde_json::{Value, json};
 
 use super::fixture::SECRET;
-use crate::{LiveFeatureSettings, cross_checks};
+use crate::{LiveFeatureSettings, routing::document::cross_checks};
 
 /// The warnings about a table `gateway`, and about a list of access rules.
 pub(super) fn warnings(table: &Value, access: &Value) -> Vec<String> {

@@ -10,7 +10,7 @@ use catena_util::de::invalid;
 use serde::{Deserialize, Deserializer};
 
 use super::cors::CorsSettings;
-use crate::routing::networks;
+use crate::parsed::networks;
 
 /// The key in `error-pages` for the page during maintenance.
 pub(crate) const MAINTENANCE_PAGE: &str = "maintenance";

@@ -10,7 +10,7 @@ use serde::{
     de::{self, MapAccess, Visitor, value::MapAccessDeserializer},
 };
 
-use crate::routing::networks;
+use crate::parsed::networks;
 
 /// The shortest period of a rate.
 const PERIOD_MIN: Duration = Duration::from_millis(1);

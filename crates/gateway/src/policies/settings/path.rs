@@ -12,8 +12,8 @@ use serde::{Deserialize, Deserializer};
 
 use super::LimitSettings;
 use crate::{
+    endpoints::RESERVED_PATHS,
     invalid::{method_names, table},
-    routing::RESERVED_PATHS,
 };
 
 /// The default length of a queue.

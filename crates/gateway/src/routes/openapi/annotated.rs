@@ -15,9 +15,11 @@ use super::{
         described_parameter, error_responses, with_security,
     },
     messages::{Schemas, comment, described},
-    schema::{envelope, text},
 };
-use crate::idempotency::IDEMPOTENCY_KEY_REUSED;
+use crate::{
+    endpoints::schema::{envelope, text},
+    idempotency::IDEMPOTENCY_KEY_REUSED,
+};
 
 /// The HTTP methods that OpenAPI 3.1 can describe.
 const METHODS: [&str; 8] = [

@@ -10,18 +10,16 @@ use catena_middleware::error::{Reason, reasons};
 use catena_transcode::AnnotatedRoutes;
 use serde_json::{Map, Value, json};
 
-use super::{
-    annotated,
-    messages::Schemas,
-    schema::{envelope, integer, list_of, object, of_field, text},
-};
+use super::{annotated, messages::Schemas};
 use crate::{
+    access,
+    endpoints::{
+        DOCUMENTED, DocumentedRoute, Group,
+        route::{Content, DocumentedResponse, Parameter},
+        schema::{envelope, integer, list_of, object, of_field, text},
+    },
     idempotency::{
         self, IDEMPOTENCY_KEY_IN_USE, IDEMPOTENCY_KEY_REUSED, TOO_MANY_IDEMPOTENCY_KEYS,
-    },
-    routes::{
-        DOCUMENTED, DocumentedRoute, Group, access,
-        route::{Content, DocumentedResponse, Parameter},
     },
 };
 

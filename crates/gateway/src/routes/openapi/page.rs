@@ -10,8 +10,9 @@ use http::header;
 
 use super::document::document;
 use crate::{
-    LiveFeatures, page,
-    routes::{DOCS, DOCS_SCRIPT, Group, OPENAPI},
+    LiveFeatures,
+    endpoints::{DOCS, DOCS_SCRIPT, Group, OPENAPI},
+    page,
 };
 
 /// The groups of [`definition`](crate::definition).

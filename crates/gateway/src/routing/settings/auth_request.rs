@@ -12,9 +12,9 @@ use url::form_urlencoded;
 
 use super::{
     Address, BaseUrl,
-    parsed::{FromText, Parsed, ParsedList, invalid},
     servers::{Trust, Urls},
 };
+use crate::parsed::{FromText, Parsed, ParsedList, invalid};
 
 /// The service that decides whether a request may pass.
 #[derive(Clone, Debug, PartialEq)]

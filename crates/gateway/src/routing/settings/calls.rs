@@ -6,7 +6,7 @@ use catena_registry::Scheme;
 use catena_util::de::invalid;
 use serde::{Deserialize, Deserializer};
 
-use super::parsed::FromText;
+use crate::parsed::FromText;
 
 /// The value of `unknown-fields`.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use catena_middleware::path::HostPatterns;
 use http::{HeaderMap, HeaderName, Method, header, uri::Authority};
 
-use super::parsed::FromText;
+use crate::parsed::FromText;
 
 /// The conditions of a route, in addition to its path. All requests meet empty conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -16,16 +16,16 @@ use super::{
     header_changes::{HeaderFields, is_unlikely_condition},
     keys::Fields,
     networks::Networks,
-    parsed::{Parsed, invalid},
     rewrite::Rewrite,
     servers::Urls,
     target::{GrpcTarget, Target, WeightedService},
     template::{PLACEHOLDERS, has_nginx_variable},
 };
 use crate::{
+    endpoints::RESERVED_PATHS,
     invalid::table,
+    parsed::{Parsed, invalid},
     routing::{
-        RESERVED_PATHS,
         files::{Folder, relative_path},
         reply::Reply,
         single_writer,

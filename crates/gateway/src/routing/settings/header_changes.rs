@@ -8,9 +8,9 @@ use serde::{Deserialize, de::Error};
 
 use super::{
     Template,
-    parsed::{FromText, Parsed, invalid},
     template::{PLACEHOLDERS, has_nginx_variable},
 };
+use crate::parsed::{FromText, Parsed, invalid};
 
 /// These headers delimit messages, or belong to a connection.
 const FRAMING: [&str; 6] = [

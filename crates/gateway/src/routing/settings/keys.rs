@@ -12,12 +12,14 @@ use super::{
     calls::{Conventions, UnknownFields, claimed_fields},
     conditions::Host,
     header_changes::HeaderFields,
-    parsed::{Parsed, ParsedList},
     rewrite::Rewrite,
     servers::{Trust, Urls},
     target::{GrpcTarget, WeightedService},
 };
-use crate::invalid::method_names;
+use crate::{
+    invalid::method_names,
+    parsed::{Parsed, ParsedList},
+};
 
 /// The settings as they are written. The reference is generated from the comments of these fields.
 #[derive(Deserialize)]

@@ -4,10 +4,6 @@ use std::net::IpAddr;
 
 use catena_middleware::client_address::Network;
 
-use serde::{Deserialize, Deserializer};
-
-use super::parsed::{FromText, ParsedList};
-
 /// The clients that may use a route. `deny` takes precedence.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::routing) struct Networks {
@@ -40,20 +36,5 @@ impl Networks {
         };
         let has_client = |list: &[Network]| list.iter().any(|network| network.contains(client));
         (self.allow.is_empty() || has_client(&self.allow)) && !has_client(&self.deny)
-    }
-}
-
-/// Reads a setting with one or more networks.
-pub(crate) fn networks<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Network>, D::Error> {
-    const EXPECTED: &str = "one or more IP addresses or networks, such as 10.0.0.0/8";
-    let list = ParsedList::deserialize(from).map(|ParsedList(list)| list);
-    list.map_err(|_about_allow| catena_util::de::invalid(EXPECTED))
-}
-
-impl FromText for Network {
-    const EXPECTED: &'static str = "one or more IP addresses or networks, such as 10.0.0.0/8 (`allow` alone refuses all other clients)";
-
-    fn from_text(text: &str) -> Option<Self> {
-        Self::parse(text)
     }
 }

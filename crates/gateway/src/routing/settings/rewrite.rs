@@ -3,7 +3,7 @@
 use catena_middleware::path::PathPattern;
 use http::uri::PathAndQuery;
 
-use super::parsed::FromText;
+use crate::parsed::FromText;
 
 /// The path that the service gets: `/v2/items/{id}`.
 #[derive(Clone, Debug, PartialEq, Eq)]

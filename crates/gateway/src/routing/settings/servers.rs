@@ -16,10 +16,8 @@ use serde::{
     },
 };
 
-use super::{
-    BaseUrl,
-    parsed::{FromText, Parsed},
-};
+use super::BaseUrl;
+use crate::parsed::{FromText, Parsed};
 
 /// The service name of all servers without a `name`, in errors and in `upstreams`.
 pub(crate) const EXTERNAL: &str = "external-server";

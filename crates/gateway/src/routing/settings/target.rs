@@ -14,11 +14,11 @@ use serde::{
     },
 };
 
-use super::{
-    Servers,
+use super::Servers;
+use crate::{
     parsed::{FromText, Parsed},
+    routing::{files::Folder, reply::Reply},
 };
-use crate::routing::{files::Folder, reply::Reply};
 
 /// Where the requests of a route go.
 #[derive(Clone, Debug)]

@@ -18,9 +18,9 @@ use http::{Method, Request, StatusCode, header};
 
 use super::{ListedRoute, RouteState, Survey, setup::BuiltIn};
 use crate::{
-    routes::matches,
+    endpoints::{RESERVED_PATHS, matches},
     routing::{
-        RESERVED_PATHS, RouteSettings,
+        RouteSettings,
         decision::{Choice, Sender},
         reply::Reply,
         settings::Target,

@@ -10,11 +10,8 @@ use catena_middleware::{
 use futures_util::{StreamExt, stream};
 use http::{Method, Request, header};
 
-use super::{RouteState, Survey, setup::BuiltIn};
-use crate::{
-    routes::access::explain_access,
-    routing::{RouteRow, RouteSettings, decision::Sender},
-};
+use super::{RouteState, Survey, explain_access, setup::BuiltIn};
+use crate::routing::{RouteRow, RouteSettings, decision::Sender};
 
 /// Stands for any segment that no rule names.
 const UNNAMED: &str = "~any~";

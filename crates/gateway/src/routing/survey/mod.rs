@@ -7,9 +7,11 @@
 //! |---|---|
 //! | `setup` | the gateways' flags, and the built-in routes that follow from them |
 //! | `state` | whether a route can serve |
+//! | `access` | the access rules for one request |
 //! | `list` | the routes by host, and who may call them |
 //! | `explain` | the steps of one request |
 
+mod access;
 mod explain;
 mod list;
 mod setup;
@@ -17,6 +19,7 @@ mod state;
 #[allow(clippy::module_inception, reason = "named after the type in it")]
 mod survey;
 
+pub use access::explain_access;
 pub use explain::{Explanation, Finding, Outcome, describe_request};
 pub use list::{ListedRoute, RouteSummary};
 pub use setup::Setup;

@@ -9,7 +9,7 @@ use catena_app::{
 
 use crate::{
     annotated_routes,
-    routes::{DOCUMENTED, Group},
+    endpoints::{DOCUMENTED, Group},
     routing::RouteRow,
 };
 

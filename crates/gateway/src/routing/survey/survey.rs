@@ -8,10 +8,12 @@ use catena_registry::Registry;
 
 use super::Setup;
 use crate::{
-    LiveFeatureSettings, cross_checks,
-    module::NAME,
+    LiveFeatureSettings, NAME,
     policies::PolicyTable,
-    routing::decision::{Decider, GatewayFacts},
+    routing::{
+        decision::{Decider, GatewayFacts},
+        document::cross_checks,
+    },
 };
 
 /// One version of the gateways' settings.

@@ -1,4 +1,5 @@
-//! The table of routes, with their documentation. The routers and `/openapi.json` use it.
+//! The table of the gateway's own routes, with their documentation. It has no handlers, so the
+//! routers, the access rules and `/openapi.json` can all use it.
 
 mod chat;
 mod config;
@@ -7,13 +8,21 @@ mod jobs;
 mod login;
 mod nacos;
 mod process;
+pub(crate) mod route;
+pub(crate) mod schema;
 mod users;
 
+pub use route::Group;
 pub(crate) use {
-    chat::*, config::*, documentation::*, jobs::*, login::*, process::PROMETHEUS_TARGETS, users::*,
+    chat::*,
+    config::*,
+    documentation::*,
+    jobs::*,
+    login::*,
+    process::{PROMETHEUS_TARGETS, RESERVED_PATHS},
+    route::DocumentedRoute,
+    users::*,
 };
-
-use super::DocumentedRoute;
 
 /// A route, as it is listed for users.
 #[derive(Debug)]
@@ -29,7 +38,7 @@ pub struct Route {
 macro_rules! table {
     ($($route:path,)*) => {
         /// All routes that a gateway can have, with their documentation. Some are only served if
-        /// they are enabled: see [`Group`](super::Group).
+        /// they are enabled: see [`Group`].
         pub(crate) static DOCUMENTED: &[&DocumentedRoute] = &[$(&$route),*];
 
         /// All routes that a gateway can have.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catena_middleware::path::PathPattern;
+use catena_middleware::{client_address::Network, path::PathPattern};
 use catena_registry::ServiceName;
 use serde::{
     Deserialize, Deserializer,
@@ -10,7 +10,7 @@ use serde::{
 };
 
 /// A value that can be parsed from a string.
-pub(super) trait FromText: Sized {
+pub(crate) trait FromText: Sized {
     /// What is expected, for errors.
     const EXPECTED: &'static str;
 
@@ -19,7 +19,7 @@ pub(super) trait FromText: Sized {
 
 /// A value that was read from a string. Errors say what is expected, and do not contain the string,
 /// which may be confidential.
-pub(super) struct Parsed<T>(pub(super) T);
+pub(crate) struct Parsed<T>(pub(crate) T);
 
 impl<'de, T: FromText> Deserialize<'de> for Parsed<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
@@ -34,7 +34,7 @@ impl<'de, T: FromText> Deserialize<'de> for Parsed<T> {
 }
 
 /// One or more values: a list, or a text with commas or spaces.
-pub(super) struct ParsedList<T>(pub(super) Vec<T>);
+pub(crate) struct ParsedList<T>(pub(crate) Vec<T>);
 
 impl<T> Default for ParsedList<T> {
     fn default() -> Self {
@@ -65,7 +65,7 @@ impl<'de, T: FromText> Deserialize<'de> for ParsedList<T> {
 }
 
 /// The error for a route as a whole, such as for settings that contradict each other.
-pub(super) fn invalid<E: Error>(expected: &str) -> E {
+pub(crate) fn invalid<E: Error>(expected: &str) -> E {
     E::invalid_value(Unexpected::Map, &expected)
 }
 
@@ -91,5 +91,20 @@ impl FromText for ServiceName {
 
     fn from_text(text: &str) -> Option<Self> {
         Self::lenient(text).ok()
+    }
+}
+
+/// Reads a setting with one or more networks.
+pub(crate) fn networks<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Network>, D::Error> {
+    const EXPECTED: &str = "one or more IP addresses or networks, such as 10.0.0.0/8";
+    let list = ParsedList::deserialize(from).map(|ParsedList(list)| list);
+    list.map_err(|_about_allow| catena_util::de::invalid(EXPECTED))
+}
+
+impl FromText for Network {
+    const EXPECTED: &'static str = "one or more IP addresses or networks, such as 10.0.0.0/8 (`allow` alone refuses all other clients)";
+
+    fn from_text(text: &str) -> Option<Self> {
+        Self::parse(text)
     }
 }

@@ -1,8 +1,8 @@
 //! The documentation of the routes.
 
-use crate::routes::{
-    openapi::schema::any,
+use super::{
     route::{Content, DocumentedResponse, DocumentedRoute, Group},
+    schema::any,
 };
 
 pub(crate) static OPENAPI: DocumentedRoute = DocumentedRoute {

@@ -2,11 +2,13 @@
 
 use serde_json::{Value, json};
 
-use crate::routes::{
-    openapi::schema::{list_of, map_of, object, text},
-    prometheus,
+use super::{
     route::{Content, DocumentedResponse, DocumentedRoute, Group},
+    schema::{list_of, map_of, object, text},
 };
+
+/// Paths that always belong to the gateway. Configured routes do not apply to them.
+pub(crate) const RESERVED_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
 
 pub(crate) static HEALTHZ: DocumentedRoute = DocumentedRoute {
     responses: &[DocumentedResponse::new(
@@ -53,7 +55,7 @@ pub(crate) static PROMETHEUS_TARGETS: DocumentedRoute = DocumentedRoute {
     ..DocumentedRoute::new(
         Group::Config,
         "GET",
-        prometheus::PATH,
+        "/v1/prometheus/targets",
         "the instances of all services, for Prometheus' HTTP service discovery",
     )
 };

@@ -31,7 +31,7 @@ pub(crate) fn object(properties: Value) -> Value {
 }
 
 /// The body of a successful response with this payload.
-pub(super) fn envelope(status: u16, data: Value) -> Value {
+pub(crate) fn envelope(status: u16, data: Value) -> Value {
     object(json!({"code": {"const": status}, "message": {"const": "success"}, "data": data}))
 }
 

@@ -11,9 +11,9 @@ use catena_nacos::{
 };
 use serde_json::{Value, json};
 
-use crate::routes::{
-    openapi::schema::{any, integer, list_of, map_of, object, partial_object, text},
+use super::{
     route::{Content, DocumentedResponse, DocumentedRoute, Group, Parameter},
+    schema::{any, integer, list_of, map_of, object, partial_object, text},
 };
 
 pub(crate) static LOG_IN: DocumentedRoute = login(routes::LOG_IN);

@@ -1,14 +1,32 @@
 //! Logins.
 
 use catena_app::auth::{AUTH_NOT_READY, LOGIN_FAILED, TOKEN_INVALID, TOO_MANY_LOGINS};
-use catena_middleware::error::{Reason, reasons};
+use catena_middleware::{
+    error::{Reason, reasons},
+    validate::{Field, Rule},
+};
 use serde_json::{Value, json};
 
-use crate::routes::{
-    auth::{PASSWORD, REFRESH_TOKEN, USERNAME},
-    openapi::schema::{any, integer, list_of, object, of_fields, text},
+use super::{
     route::{Content, DocumentedResponse, DocumentedRoute, Group},
+    schema::{any, integer, list_of, object, of_fields, text},
 };
+
+pub(crate) static USERNAME: Field = Field::new(
+    "username",
+    "用户名",
+    &[Rule::Required, Rule::NotBlank, Rule::MaxChars(128)],
+);
+
+/// The length is limited, because hashing a long password takes long.
+pub(crate) static PASSWORD: Field =
+    Field::new("password", "密码", &[Rule::Required, Rule::MaxChars(1024)]);
+
+pub(crate) static REFRESH_TOKEN: Field = Field::new(
+    "refresh_token",
+    "刷新令牌",
+    &[Rule::Required, Rule::NotBlank],
+);
 
 pub(crate) static LOG_IN: DocumentedRoute = DocumentedRoute {
     body: Some(Content::Json(|| {

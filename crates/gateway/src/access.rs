@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 
 use catena_app::{
     Access,
-    auth::{AccessRules, AuthSettings, BuiltInRoute, Operation, Requirement},
-    common_access,
+    auth::{AccessRules, Operation},
     module::Module,
 };
-use catena_middleware::Result;
 use catena_nacos::routes::public_paths;
-use http::{Method, Request};
+use http::Method;
 
-use super::{TABLE, matches};
-use crate::{annotated_routes, nacos, routing::RouteSettings};
+use crate::{
+    annotated_routes,
+    endpoints::{PROMETHEUS_TARGETS, TABLE, matches},
+};
 
 /// The public pages that a broad rule may close, because no client depends on them.
 const PAGES: [&str; 5] = [
@@ -37,7 +37,7 @@ fn rules() -> Vec<(&'static str, Access)> {
         ("/chat", Access::PublicPage),
         ("/chat/page.js", Access::Public),
         ("/v1/config/{*rest}", Access::scope("admin")),
-        (super::prometheus::PATH, Access::scope("metrics")),
+        (PROMETHEUS_TARGETS.path, Access::scope("metrics")),
     ];
 
     rules.extend(public_paths().map(|path| (path, Access::Public)));
@@ -57,46 +57,6 @@ pub(crate) fn with_defaults(mut all: AccessRules) -> AccessRules {
     }
     all.with_operations(Operation::of_user_service())
         .with_operations(Operation::of_chat_service())
-}
-
-/// Who may send a request to a gateway, and why. `route` is the configured route that gets the request.
-/// `built_in_method` is the gRPC method, `package.Service/Method`, whose annotation matches instead.
-pub fn explain_access(
-    mut request: Request<()>,
-    route: Option<&RouteSettings>,
-    built_in_method: Option<&str>,
-    settings: &AuthSettings,
-) -> Result<Requirement> {
-    if let Some(route) = route {
-        request.extensions_mut().insert(route.rules());
-        route.mark_token_use(request.extensions_mut());
-    } else if built_in_method.is_some() {
-        request.extensions_mut().insert(BuiltInRoute);
-    }
-
-    let (mut required, own) = (
-        Requirement::with_reasons(),
-        with_defaults(AccessRules::new()),
-    );
-    required.add_request(&request, Some(settings), &own, &common_access())?;
-
-    let method = route.and_then(RouteSettings::grpc_method);
-    if let Some(method) = method.or(built_in_method) {
-        required.add_grpc_method(&format!("/{method}"), &request, Some(settings));
-    }
-
-    // The handlers make these checks.
-    let path = request.uri().path();
-    if built_in_method.is_some() && path.starts_with("/admin/") {
-        required.add(&["admin".to_owned()], &"the service");
-    } else if built_in_method.is_some() && !required.needs_token {
-        required.explain(|| "the service requires a token if it acts for a user".to_owned());
-    } else if route.is_none() && path.starts_with(nacos::PREFIX) && required.needs_token {
-        required.explain(|| {
-            "within a namespace, its scope nacos:… or nacos-read:… replaces the default".to_owned()
-        });
-    }
-    Ok(required)
 }
 
 /// The operations that a built-in service declares with the annotations `google.api.http`. Invalid
@@ -136,7 +96,7 @@ fn without_fields(template: &str) -> String {
 }
 
 /// The access rule for the path of a route.
-pub(super) fn of_path(path: &str) -> Access {
+pub(crate) fn of_path(path: &str) -> Access {
     // These are the rules that `catena-app` sets for all services.
     let common = [
         ("/healthz", Access::Public),

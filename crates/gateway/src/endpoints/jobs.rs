@@ -1,14 +1,20 @@
 //! Jobs.
 
+use catena_middleware::error::Reason;
 use serde_json::{Value, json};
 
-use crate::{
-    jobs::JOB_NOT_FOUND,
-    routes::{
-        openapi::schema::{any, integer, map_of, object, text},
-        route::{DocumentedResponse, DocumentedRoute, Group, Parameter},
-    },
+use super::{
+    route::{DocumentedResponse, DocumentedRoute, Group, Parameter},
+    schema::{any, integer, map_of, object, text},
 };
+
+/// The job does not exist, has expired, or belongs to another user.
+pub(crate) static JOB_NOT_FOUND: Reason = Reason::new(
+    404,
+    "JOB_NOT_FOUND",
+    "任务不存在或已过期",
+    "the job does not exist or has expired",
+);
 
 pub(crate) static READ_JOB: DocumentedRoute = DocumentedRoute {
     parameters: &[Parameter::path("id", "the id of the job", text)],

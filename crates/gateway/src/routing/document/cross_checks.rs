@@ -10,8 +10,7 @@ use catena_middleware::path::{HostPatterns, ListedRule, Role, ScopeIndex, find_g
 use serde_json::Value;
 
 use crate::{
-    LiveFeatureSettings,
-    module::NAME,
+    LiveFeatureSettings, NAME,
     policies::LimitBy,
     routing::{EXTERNAL, RouteSettings},
 };

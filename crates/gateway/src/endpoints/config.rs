@@ -3,9 +3,9 @@
 use catena_middleware::error::{Reason, reasons};
 use serde_json::{Value, json};
 
-use crate::routes::{
-    openapi::schema::{any, empty, integer, list_of, map_of, object, partial_object, text},
+use super::{
     route::{Content, DocumentedResponse, DocumentedRoute, Group, Parameter},
+    schema::{any, empty, integer, list_of, map_of, object, partial_object, text},
 };
 
 pub(crate) static LIST_DOCUMENTS: DocumentedRoute = DocumentedRoute {

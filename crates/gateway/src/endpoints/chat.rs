@@ -3,9 +3,9 @@
 use catena_app::NO_INSTANCE;
 use catena_middleware::error::reasons;
 
-use crate::routes::{
-    openapi::schema::text,
+use super::{
     route::{Content, DocumentedResponse, DocumentedRoute, Group, Parameter},
+    schema::text,
 };
 
 pub(crate) static CHAT: DocumentedRoute = DocumentedRoute {

@@ -6,9 +6,9 @@ use catena_middleware::{
 };
 use serde_json::{Value, json};
 
-use crate::routes::{
-    openapi::schema::{integer, list_of, object, of_field, of_fields, text},
+use super::{
     route::{Content, DocumentedResponse, DocumentedRoute, Group, Parameter},
+    schema::{integer, list_of, object, of_field, of_fields, text},
 };
 
 /// The errors of the user service, which the gateway passes on.

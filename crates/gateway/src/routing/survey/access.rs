@@ -1,0 +1,50 @@
+//! Explains which access rules apply to a request.
+
+use catena_app::{
+    auth::{AccessRules, AuthSettings, BuiltInRoute, Requirement},
+    common_access,
+};
+use catena_middleware::Result;
+use http::Request;
+
+use crate::{access::with_defaults, routing::RouteSettings};
+
+/// Who may send a request to a gateway, and why. `route` is the configured route that gets the request.
+/// `built_in_method` is the gRPC method, `package.Service/Method`, whose annotation matches instead.
+pub fn explain_access(
+    mut request: Request<()>,
+    route: Option<&RouteSettings>,
+    built_in_method: Option<&str>,
+    settings: &AuthSettings,
+) -> Result<Requirement> {
+    if let Some(route) = route {
+        request.extensions_mut().insert(route.rules());
+        route.mark_token_use(request.extensions_mut());
+    } else if built_in_method.is_some() {
+        request.extensions_mut().insert(BuiltInRoute);
+    }
+
+    let (mut required, own) = (
+        Requirement::with_reasons(),
+        with_defaults(AccessRules::new()),
+    );
+    required.add_request(&request, Some(settings), &own, &common_access())?;
+
+    let method = route.and_then(RouteSettings::grpc_method);
+    if let Some(method) = method.or(built_in_method) {
+        required.add_grpc_method(&format!("/{method}"), &request, Some(settings));
+    }
+
+    // The handlers make these checks.
+    let path = request.uri().path();
+    if built_in_method.is_some() && path.starts_with("/admin/") {
+        required.add(&["admin".to_owned()], &"the service");
+    } else if built_in_method.is_some() && !required.needs_token {
+        required.explain(|| "the service requires a token if it acts for a user".to_owned());
+    } else if route.is_none() && path.starts_with(catena_nacos::PREFIX) && required.needs_token {
+        required.explain(|| {
+            "within a namespace, its scope nacos:… or nacos-read:… replaces the default".to_owned()
+        });
+    }
+    Ok(required)
+}
