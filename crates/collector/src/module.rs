@@ -260,6 +260,10 @@ impl Module for CollectorModule {
         vec![topology::command(), traces::command(), alerts::command()]
     }
 
+    fn read_only_commands(&self) -> Vec<&'static str> {
+        [topology::READ_ONLY, traces::READ_ONLY, alerts::READ_ONLY].concat()
+    }
+
     async fn run_command(
         &self,
         app: &App,

@@ -13,12 +13,6 @@ use crate::{StoreOptions, audit::reported};
 const SERVICES_CA: &str = "services-ca";
 const MESH_TOKEN: &str = "mesh-token";
 
-/// The last words of the commands that only read. All others are reported to the audit log.
-#[rustfmt::skip]
-const READS: [&str; 13] = [
-    "ls", "show", "shards", "topology", "trace", "key", "alerts", "objectives", "silences", "test", "check", "authority", "scale",
-];
-
 /// The command of a service.
 #[derive(Clone, Debug)]
 pub struct ServiceCommand {
@@ -42,15 +36,15 @@ impl ServiceCommand {
     fn change(&self, modules: &[&dyn Module]) -> Option<Record<'static>> {
         let top = service_commands(modules).find(|command| command.get_name() == self.name)?;
         let (mut command, mut flags) = (&top, &self.flags);
-        let mut action = format!("ctl-{}", self.name);
+        let mut path = vec![self.name.as_str()];
         while let Some((name, inner)) = flags.subcommand() {
             (command, flags) = (command.find_subcommand(name)?, inner);
-            action = format!("{action}-{name}");
+            path.push(name);
         }
 
         let switch = |name| flags.try_get_one::<bool>(name).ok().flatten().copied();
         let is_preview = switch("dry-run") == Some(true) || switch("yes") == Some(false);
-        if is_preview || READS.contains(&command.get_name()) {
+        if is_preview || is_read_only(&path.join(" "), modules) {
             return None;
         }
 
@@ -74,7 +68,7 @@ impl ServiceCommand {
 
         let mut words = words.into_iter();
         Some(Record {
-            action: action.into(),
+            action: format!("ctl-{}", path.join("-")).into(),
             target: words.next().unwrap_or_default().into(),
             detail: Vec::from_iter(words.chain(options)).join(" ").into(),
             ..Record::default()
@@ -118,6 +112,13 @@ impl ServiceCommand {
         }
         Ok(())
     }
+}
+
+fn is_read_only(command: &str, modules: &[&dyn Module]) -> bool {
+    modules
+        .iter()
+        .flat_map(|module| module.read_only_commands())
+        .any(|listed| listed == command)
 }
 
 /// The commands that these services declare, with the flags that all of them have.

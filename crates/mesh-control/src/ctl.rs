@@ -16,6 +16,9 @@ use crate::{Overview, ServiceSummary, status::read_rules};
 
 const NO_MESH: &str = "this namespace has no mesh: start `catena run mesh`";
 
+/// The commands that the audit log does not record.
+pub(crate) const READ_ONLY: &[&str] = &["mesh ls", "mesh check", "mesh authority"];
+
 pub(crate) fn command() -> Command {
     let service = Arg::new("service")
         .value_name("SERVICE")

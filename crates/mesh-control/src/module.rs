@@ -154,6 +154,10 @@ impl Module for MeshModule {
         vec![ctl::command()]
     }
 
+    fn read_only_commands(&self) -> Vec<&'static str> {
+        ctl::READ_ONLY.to_vec()
+    }
+
     async fn run_command(
         &self,
         app: &App,

@@ -16,6 +16,9 @@ use crate::{Health, Row, Status, joined::Joined, mirror::write, snapshot::Snapsh
 const NO_REGIONS: &str =
     "there are no regions: publish their document, and start `catena run region`";
 
+/// The commands that the audit log does not record.
+pub(crate) const READ_ONLY: &[&str] = &["region ls"];
+
 pub(crate) fn command() -> Command {
     let change = |name, about| {
         Command::new(name)

@@ -142,6 +142,10 @@ impl Module for RegionModule {
         vec![ctl::command()]
     }
 
+    fn read_only_commands(&self) -> Vec<&'static str> {
+        ctl::READ_ONLY.to_vec()
+    }
+
     async fn run_command(
         &self,
         app: &App,

@@ -15,6 +15,9 @@ use crate::{Decision, Record};
 const NO_RECORDS: &str = "no service is scaled: publish a policy, and start `catena run scaler`. \
     On Kubernetes, `kubectl describe hpa` shows the decisions";
 
+/// The commands that the audit log does not record.
+pub(crate) const READ_ONLY: &[&str] = &["scale"];
+
 pub(crate) fn command() -> Command {
     Command::new("scale")
         .about("List the autoscaled services, or one service's scaling decisions and their inputs")

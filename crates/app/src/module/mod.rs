@@ -13,7 +13,7 @@
 //! | [`check`](Module::check), [`examine`](Module::examine) | `doctor` |
 //! | [`queue`](Module::queue) | `ctl grant`, and backups |
 //! | [`database`](Module::database), [`port_flag`](Module::port_flag) | `up`, `dev`; the manifests for Kubernetes |
-//! | [`commands`](Module::commands) | `ctl` |
+//! | [`commands`](Module::commands), [`read_only_commands`](Module::read_only_commands) | `ctl`, and its audit records |
 //!
 //! A service that keeps keys in the store also needs a line in the table of `catena-key-roots`.
 //! `tests/services/module/notes` is a small example.

@@ -157,7 +157,13 @@ pub trait Module: Sync {
         Vec::new()
     }
 
-    /// Runs one of these commands, and returns the text to print.
+    /// The commands that change nothing, each with all its words, such as `order ls`. The audit log
+    /// records every other command, including the subcommands of a listed command.
+    fn read_only_commands(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
+    /// Runs one of its commands, and returns the text to print.
     async fn run_command(
         &self,
         _app: &App,

@@ -1,5 +1,6 @@
-//! Tests that compare the definition of the command line with the help and the manual.
+//! Tests that compare the definition of the command line with the help, the manual and the code.
 
+mod audit;
 mod manual;
 mod reference;
 mod short_help;

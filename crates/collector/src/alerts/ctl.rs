@@ -17,6 +17,16 @@ use super::{
 };
 use crate::{Client, client::cause, health::roster::Roster};
 
+/// The commands that the audit log does not record.
+pub(crate) const READ_ONLY: &[&str] = &[
+    "alerts",
+    "alerts ls",
+    "alerts show",
+    "alerts objectives",
+    "alerts test",
+    "alerts silences",
+];
+
 pub(crate) fn command() -> Command {
     let id = |help| {
         Arg::new("id")

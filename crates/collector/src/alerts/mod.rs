@@ -25,7 +25,7 @@ mod severity;
 mod silences;
 mod text;
 
-pub(crate) use ctl::{command, run_command};
+pub(crate) use ctl::{READ_ONLY, command, run_command};
 pub(crate) use delivery::{Protocol, REPEAT_BUCKETS, Receiver, ReceiverStatus};
 pub(crate) use detect::{
     finding::{AlertKey, STORE},

@@ -11,6 +11,9 @@ use catena_middleware::{Error, Result};
 use super::{NodeKind, Summary, Topology};
 use crate::Client;
 
+/// The commands that the audit log does not record.
+pub(crate) const READ_ONLY: &[&str] = &["topology"];
+
 pub(crate) fn command() -> Command {
     Command::new("topology")
         .about("Print the call graph, with rate, errors and latency for each edge")

@@ -9,6 +9,6 @@ mod graph;
 mod model;
 mod routes;
 
-pub(crate) use ctl::{command, run_command};
+pub(crate) use ctl::{READ_ONLY, command, run_command};
 pub use model::{Edge, Node, NodeKind, Summary, Topology};
 pub(crate) use routes::routes;

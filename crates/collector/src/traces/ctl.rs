@@ -28,6 +28,9 @@ const INDENT_MAX: u32 = 24;
 /// Longer names are cut, because the longest sets the width of all lines.
 const NAME_CHARS_MAX: usize = 60;
 
+/// The commands that the audit log does not record.
+pub(crate) const READ_ONLY: &[&str] = &["trace", "trace ls", "trace key"];
+
 pub(crate) fn command() -> Command {
     let flag = |name: &'static str, value: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(value).help(help)

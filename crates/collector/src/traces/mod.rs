@@ -31,7 +31,7 @@ mod store;
 mod tests;
 mod waterfall;
 
-pub(crate) use ctl::{command, run_command};
+pub(crate) use ctl::{READ_ONLY, command, run_command};
 pub use model::{
     Attributes, Event, Link, LogLine, RESULTS_MAX, Row, Search, Sort, SpanDetails, SpanKind,
     Status, Trace, TraceSummary,

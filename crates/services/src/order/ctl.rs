@@ -38,6 +38,9 @@ const STATES: [&str; 8] = [
     "MANUAL",
 ];
 
+/// The commands that the audit log does not record.
+pub(super) const READ_ONLY: &[&str] = &["order ls", "order show", "order shards"];
+
 pub(super) fn commands() -> Vec<Command> {
     let id = || {
         Arg::new("id")

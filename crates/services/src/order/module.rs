@@ -250,6 +250,10 @@ impl Module for OrderModule {
         ctl::commands()
     }
 
+    fn read_only_commands(&self) -> Vec<&'static str> {
+        ctl::READ_ONLY.to_vec()
+    }
+
     async fn run_command(
         &self,
         app: &App,
