@@ -62,7 +62,7 @@ const WEBHOOK_SECRET: TypedKey<Option<String>> = Key::new(
 .redact(parse::hidden)
 .typed();
 
-const REPEAT_INTERVAL: TypedKey<Option<String>> = Key::new(
+const REPEAT_INTERVAL: TypedKey<Option<Duration>> = Key::new(
     "repeat-interval",
     "TIME",
     "How often --collector-webhook is reminded of an open incident, from 1s to 720h; by default \
@@ -71,7 +71,7 @@ const REPEAT_INTERVAL: TypedKey<Option<String>> = Key::new(
 .parse(check_interval)
 .typed();
 
-const ALERTMANAGER: TypedKey<Option<String>> = Key::new(
+const ALERTMANAGER: TypedKey<Vec<String>> = Key::new(
     "alertmanager",
     "URLS",
     "Alertmanagers that each get all alerts and silences, separated by commas, such as \
@@ -310,9 +310,7 @@ fn receivers(settings: &ModuleSettings) -> Result<Vec<Receiver>, StartError> {
         .get(&WEBHOOK_SECRET)
         .map(|it| WebhookKeys::parse(&it));
     let keys = keys.transpose().map_err(StartError::Setting)?;
-    let interval = settings
-        .get(&REPEAT_INTERVAL)
-        .and_then(|text| catena_text::duration(&text).ok());
+    let interval = settings.get(&REPEAT_INTERVAL);
     let interval = interval.unwrap_or(settings.get(&RESOLUTION) * alerts::REPEAT_BUCKETS);
 
     let unusable =
@@ -323,8 +321,8 @@ fn receivers(settings: &ModuleSettings) -> Result<Vec<Receiver>, StartError> {
         receivers.push(receiver.map_err(|cause| unusable(WEBHOOK.key.name, cause))?);
     }
 
-    let managers = settings.get(&ALERTMANAGER).unwrap_or_default();
-    for (number, url) in (1..).zip(catena_text::list(&managers)) {
+    let managers = settings.get(&ALERTMANAGER);
+    for (number, url) in (1..).zip(&managers) {
         let name = format!("alertmanager {number}");
         let receiver = Receiver::new(&name, Protocol::Alertmanager, url, None, interval);
         receivers.push(receiver.map_err(|cause| unusable(ALERTMANAGER.key.name, cause))?);

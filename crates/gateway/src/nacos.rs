@@ -38,7 +38,7 @@ const BODY_BYTES_MAX: u64 = 5 << 20;
 #[doc(hidden)]
 pub fn address(values: &Values) -> Option<String> {
     match values.text(LISTEN_SETTING) {
-        "" if values.text(FLAG.name) == "true" => {
+        "" if values.is_on(FLAG.name) => {
             let (host, _port) = values.text("gateway.listen").rsplit_once(':')?;
             Some(format!("{host}:{NACOS_PORT}"))
         }

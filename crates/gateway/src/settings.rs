@@ -6,6 +6,7 @@ use catena_app::module::{Key, ModuleSettings, TypedKey, global_store, parse};
 use catena_middleware::{
     Limits,
     admit::{body::BodyLimits, target::HeadLimits},
+    observe::AccessFormat,
     serve::ConnectionLimits,
 };
 use catena_nacos::GRPC_PORT_OFFSET;
@@ -203,7 +204,7 @@ pub(crate) const REDIRECT_LISTEN: TypedKey<Option<String>> = Key::new(
 .parse(optional_address)
 .typed();
 
-const FOLDERS: TypedKey<String> = Key::new(
+const FOLDERS: TypedKey<Vec<PathBuf>> = Key::new(
     "folders",
     "FOLDERS",
     "Folders from which routes may serve files, including subfolders",
@@ -219,7 +220,7 @@ pub(crate) const ACCESS_LOG: TypedKey<Option<String>> = Key::new(
 )
 .typed();
 
-pub(crate) const ACCESS_LOG_FORMAT: TypedKey<String> = Key::new(
+pub(crate) const ACCESS_LOG_FORMAT: TypedKey<AccessFormat> = Key::new(
     "access-log-format",
     "FORMAT",
     "Format of --gateway-access-log: json, or combined as in nginx",
@@ -369,9 +370,7 @@ fn nacos_address(text: &str) -> Result<String, String> {
 
 pub(crate) fn route_options(settings: &ModuleSettings) -> RouteOptions {
     RouteOptions {
-        folders: catena_text::list(&settings.get(&FOLDERS))
-            .map(PathBuf::from)
-            .collect(),
+        folders: settings.get(&FOLDERS),
         request_timeout: Some(settings.get(&REQUEST_TIMEOUT)),
         response_timeout: settings.get(&RESPONSE_TIMEOUT),
         unregistered_timeout: settings.get(&UNREGISTERED_TIMEOUT),

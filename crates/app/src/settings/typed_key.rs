@@ -1,6 +1,8 @@
 //! [`TypedKey`]: a setting that is read through its definition, so that no name can be misspelt.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
+
+use catena_middleware::observe::AccessFormat;
 
 use super::Key;
 
@@ -31,7 +33,8 @@ impl<T: SettingValue> TypedKey<T> {
     }
 }
 
-/// The type of a setting. An `Option` is `None` if the value is empty.
+/// The type of a setting. An `Option` is `None` if the value is empty. The items of a `Vec` are
+/// separated by commas.
 pub trait SettingValue: Default {
     /// Converts a value in its usual spelling.
     fn from_text(text: &str) -> Option<Self>;
@@ -52,6 +55,21 @@ impl<T: SettingValue> SettingValue for Option<T> {
     }
 }
 
+impl<T: SettingValue> SettingValue for Vec<T> {
+    fn from_text(text: &str) -> Option<Self> {
+        catena_text::list(text).map(T::from_text).collect()
+    }
+}
+
+impl SettingValue for AccessFormat {
+    fn from_text(text: &str) -> Option<Self> {
+        match text {
+            "combined" => Some(Self::Combined),
+            _ => Some(Self::Json),
+        }
+    }
+}
+
 macro_rules! from_str {
     ($($type:ty),*) => {$(
         impl SettingValue for $type {
@@ -62,7 +80,7 @@ macro_rules! from_str {
     )*};
 }
 
-from_str!(String, bool, u8, u16, u32, u64, usize, i32, i64);
+from_str!(String, PathBuf, bool, u8, u16, u32, u64, usize, i32, i64);
 
 #[cfg(test)]
 mod tests {

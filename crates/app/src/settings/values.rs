@@ -159,6 +159,11 @@ impl Values {
         self.get(name).map_or("", |found| &found.text)
     }
 
+    /// Whether a boolean setting is true.
+    pub fn is_on(&self, name: &str) -> bool {
+        self.text(name) == "true"
+    }
+
     /// Sets a value, unless a stronger source has set it.
     pub fn set(&mut self, name: &str, text: &str, source: Source, origin: &str) {
         let mut settings = self.settings.iter_mut();

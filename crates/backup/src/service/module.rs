@@ -3,11 +3,12 @@
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use catena_app::{
     Access, App, RunningService, Service, StartError,
-    module::{Context, Key, Module, ModuleSettings, SharedKey, TypedKey, parse},
+    module::{Context, Key, Module, ModuleSettings, SettingValue, SharedKey, TypedKey, parse},
 };
 use tempfile::TempDir;
 
@@ -42,7 +43,7 @@ const DIR: TypedKey<String> = Key::new(
 })
 .typed();
 
-const INTERVAL: TypedKey<String> = Key::duration(
+const INTERVAL: TypedKey<Schedule> = Key::duration(
     "interval",
     "1h",
     "Time between two scheduled backups, or off",
@@ -132,10 +133,24 @@ fn destination(settings: &ModuleSettings) -> anyhow::Result<Option<Destination>>
         bucket: Bucket::open(&url)?,
         recipients: settings.get(&ENCRYPT_TO),
         policy: Policy {
-            interval: catena_text::duration(&settings.get(&INTERVAL)).unwrap_or_default(),
+            interval: settings.get(&INTERVAL).interval.unwrap_or_default(),
             keep,
         },
     }))
+}
+
+/// The value of `--backup-interval`.
+#[derive(Default)]
+struct Schedule {
+    /// `None` for `off`.
+    interval: Option<Duration>,
+}
+
+impl SettingValue for Schedule {
+    fn from_text(text: &str) -> Option<Self> {
+        let interval = Duration::from_text(text);
+        Some(Self { interval })
+    }
 }
 
 fn interval(text: &str) -> Result<String, String> {
@@ -252,7 +267,7 @@ impl Module for BackupModule {
 
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
         let has_bucket = !settings.get(&BUCKET).is_empty();
-        if has_bucket && settings.get(&INTERVAL) == OFF {
+        if has_bucket && settings.get(&INTERVAL).interval.is_none() {
             return Err(
                 "--backup-bucket gets only scheduled backups, but --backup-interval is off"
                     .to_owned(),
@@ -297,7 +312,7 @@ impl Module for BackupModule {
         let running = context.serve(service).await?;
 
         let keep = settings.get(&KEEP);
-        let interval = catena_text::duration(&settings.get(&INTERVAL)).ok();
+        let interval = settings.get(&INTERVAL).interval;
         let policy = interval.map(|interval| Policy { interval, keep });
         let scheduler = Scheduler::new(saver, policy, destination);
         context.spawn(scheduler.run(running.id().to_owned()));

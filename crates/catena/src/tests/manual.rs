@@ -37,7 +37,7 @@ const NO_COMMANDS: [&str; 4] = [
 ];
 
 /// The text files below a folder of the repository.
-fn files(folder: &str) -> Vec<(PathBuf, String)> {
+pub(super) fn files(folder: &str) -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut pending = vec![root.join(folder)];
     let mut found = Vec::new();

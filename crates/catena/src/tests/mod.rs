@@ -3,5 +3,6 @@
 mod audit;
 mod manual;
 mod reference;
+mod settings;
 mod short_help;
 mod suggestions;

@@ -1,7 +1,7 @@
 //! Opens the log of `--gateway-access-log`, and flushes it at shutdown.
 
 use catena_app::{StartError, module::Context};
-use catena_middleware::observe::{AccessFormat, AccessLog};
+use catena_middleware::observe::AccessLog;
 use catena_telemetry::metrics::write_samples;
 
 use crate::settings::{ACCESS_LOG, ACCESS_LOG_FORMAT};
@@ -11,10 +11,7 @@ pub(super) fn open_access_log(context: &Context<'_>) -> Result<Option<AccessLog>
         return Ok(None);
     };
 
-    let format = match context.settings.get(&ACCESS_LOG_FORMAT).as_str() {
-        "combined" => AccessFormat::Combined,
-        _ => AccessFormat::Json,
-    };
+    let format = context.settings.get(&ACCESS_LOG_FORMAT);
     let log = AccessLog::open(&output, format).map_err(|error| {
         StartError::Setting(format!(
             "cannot write --gateway-access-log {output}: {error}"

@@ -9,6 +9,7 @@ use catena_app::{
         PortFlag, Reader, Values,
     },
 };
+use catena_middleware::observe::AccessFormat;
 
 use super::{start::start, tables};
 use crate::{
@@ -58,7 +59,9 @@ impl Module for GatewayModule {
     }
 
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
-        if settings.get(&ACCESS_LOG).is_none() && settings.get(&ACCESS_LOG_FORMAT) != "json" {
+        if settings.get(&ACCESS_LOG).is_none()
+            && settings.get(&ACCESS_LOG_FORMAT) != AccessFormat::Json
+        {
             return Err(
                 "--gateway-access-log-format needs --gateway-access-log, such as stdout".to_owned(),
             );

@@ -15,9 +15,10 @@ use super::Outcome;
 use crate::{RequestContext, gateway_request::GatewayRequest};
 
 /// The format of an access log.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AccessFormat {
     /// One object for each request.
+    #[default]
     Json,
     /// The format `combined` of nginx and Apache.
     Combined,

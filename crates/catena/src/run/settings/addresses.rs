@@ -71,7 +71,7 @@ pub(super) fn derive(settings: &mut SettingValues) -> Result<()> {
     settings.host = Some(host.clone());
 
     let values = &mut settings.values;
-    if values.text("insecure") == "true" || !values.text("auth").is_empty() {
+    if values.is_on("insecure") || !values.text("auth").is_empty() {
         let any = if is(host, IpAddr::is_ipv6) {
             "[::]"
         } else {

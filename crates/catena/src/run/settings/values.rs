@@ -230,7 +230,7 @@ impl SettingValues {
 
     /// `root` gets no password, so the member must take certificates.
     fn enables_store_auth(&self, store: &StoreSettings) -> Result<bool> {
-        if self.values.text(ENABLE_STORE_AUTH.name) != "true" {
+        if !self.values.is_on(ENABLE_STORE_AUTH.name) {
             return Ok(false);
         }
         let StoreSettings::Embedded(member) = store else {

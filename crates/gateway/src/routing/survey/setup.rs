@@ -55,7 +55,7 @@ impl Setup {
             Group::Documentation,
             Group::Jobs,
         ];
-        if values.text("gateway.nacos") == "true" {
+        if values.is_on("gateway.nacos") {
             served.push(Group::Nacos);
         }
 
