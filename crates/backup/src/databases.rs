@@ -253,8 +253,8 @@ impl Databases {
             return Ok(false);
         };
         let token = sqlite::token(path).await?.unwrap_or_default();
-        let number = sqlite::progress(path, &self.namespace, service).await?;
-        Ok(progress.is_ahead_of(&token, number))
+        let file = sqlite::progress(path, &self.namespace, service).await?;
+        Ok(progress.is_ahead_of(&token, file))
     }
 
     /// The services that do not run, and whose file on this machine [is old](Self::is_old).

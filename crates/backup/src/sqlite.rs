@@ -17,7 +17,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use catena_data::Progress;
+use catena_data::FileProgress;
 use catena_util::task::spawn_blocking;
 use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension};
 use tokio::time::sleep;
@@ -146,29 +146,36 @@ pub(crate) fn mark_as_restored(path: &Path, namespace: &str, replacing: &[String
 /// Lets these services use a restored database, although the store knows a later state of it.
 pub(crate) fn reset_progress(path: &Path, namespace: &str, services: &[String]) -> Result<()> {
     let connection = Connection::open(path)?;
-    connection.execute_batch(Progress::CREATE_TABLE)?;
-    connection.execute_batch("UPDATE catena_progress SET number = NULL")?;
+    connection.execute_batch(FileProgress::CREATE_TABLE)?;
     for service in services {
         connection.execute(
-            "INSERT OR IGNORE INTO catena_progress VALUES (?, ?, NULL, '')",
+            "INSERT OR IGNORE INTO catena_progress VALUES (?, ?, NULL, '', NULL)",
             [namespace, service.as_str()],
         )?;
     }
-    Ok(())
+
+    let reset = "UPDATE catena_progress SET number = NULL, identity = '', restore = random()";
+    Ok(connection.execute_batch(reset)?)
 }
 
-/// The number of a service in a database, for [`Progress::is_ahead_of`].
-pub(crate) async fn progress(path: &Path, namespace: &str, service: &str) -> Result<Option<i64>> {
+/// The progress of a service in a database.
+pub(crate) async fn progress(path: &Path, namespace: &str, service: &str) -> Result<FileProgress> {
     let path = path.to_owned();
     let key = [namespace.to_owned(), service.to_owned()];
     let read = move || {
         let connection = open(&path, READ_WAIT)?;
         if !connection.table_exists(None, "catena_progress")? {
-            return Ok(Some(0));
+            return Ok(FileProgress::default());
         }
-        let select = "SELECT number FROM catena_progress WHERE namespace = ? AND service = ?";
-        let row = connection.query_row(select, key, |row| row.get(0));
-        Ok(row.optional()?.unwrap_or(Some(0)))
+        let select =
+            "SELECT number, restore FROM catena_progress WHERE namespace = ? AND service = ?";
+        let row = connection.query_row(select, key, |row| {
+            Ok(FileProgress {
+                number: row.get(0)?,
+                restore: row.get(1)?,
+            })
+        });
+        Ok(row.optional()?.unwrap_or_default())
     };
     spawn_blocking(read).await?
 }

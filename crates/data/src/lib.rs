@@ -101,7 +101,8 @@ pub use error::{DB_BUSY, DB_NOT_WRITABLE, DB_POOL_EXHAUSTED, DB_UNAVAILABLE, is_
 pub use hash::murmur2;
 #[doc(hidden)]
 pub use identity::{
-    Admission, DatabaseKeys, Identity, IdentityGuard, Progress, Replacement, boot_id, token_of,
+    Admission, DatabaseKeys, FileProgress, Identity, IdentityGuard, Progress, Replacement, boot_id,
+    token_of,
 };
 pub use ids::Ids;
 #[doc(hidden)]

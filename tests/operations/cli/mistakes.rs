@@ -284,26 +284,32 @@ fn old_database_is_not_saved_and_a_restore_repairs_it() {
     };
 
     let [state, snapshot] = ["state", "snapshot"].map(|name| dir.path().join(name));
+    let put_back_and_expect_refusal = || {
+        // As on a disk that is put back, the file keeps its inode.
+        copy_dir(&snapshot, &state).unwrap();
+
+        let services = start();
+        wait_until("the status names the database", || {
+            String::from_utf8_lossy(&status().stdout).contains("neither served nor saved: user")
+        });
+        assert!(!status().status.success());
+        let backup = output(&mut command(&member, dir.path(), "backup ."));
+        assert!(stderr(&backup).contains("INCOMPLETE"), "{backup:?}");
+        stop(services);
+    };
+
     serve_and_save("first.tar.gz");
     copy_dir(&state, &snapshot).unwrap();
     serve_and_save("second.tar.gz");
-    // As on a disk that is put back, the file keeps its inode.
-    copy_dir(&snapshot, &state).unwrap();
+    put_back_and_expect_refusal();
 
-    let services = start();
-    wait_until("the status names the database", || {
-        String::from_utf8_lossy(&status().stdout).contains("neither served nor saved: user")
-    });
-    assert!(!status().status.success());
-    let backup = output(&mut command(&member, dir.path(), "backup lacking.tar.gz"));
-    assert!(stderr(&backup).contains("INCOMPLETE"), "{backup:?}");
-    stop(services);
-
-    // A restore is a decision, so even a backup that lacks changes is served.
+    // A restore is a decision, so even a backup that lacks changes is served, but only once.
     run(&format!(
         "backup restore first.tar.gz {settings} --databases-only"
     ));
+    copy_dir(&state, &snapshot).unwrap();
     serve_and_save("third.tar.gz");
+    put_back_and_expect_refusal();
 }
 
 #[test]

@@ -256,6 +256,11 @@ struct ClaimTask {
 impl ClaimTask {
     async fn run(mut self, release: CancellationToken) {
         release.run_until_cancelled(self.keep_claimed()).await;
+        if self.session.is_some()
+            && let Some(progress) = &self.claimant.progress
+        {
+            let _same_as_a_crash = timeout(RELEASE_TIMEOUT / 2, progress.finish().boxed()).await;
+        }
         if let Some(session) = &self.session
             && let Err(error) = self.claimant.release(session).await
         {

@@ -288,7 +288,7 @@ impl DatabaseKeys {
         snapshot: &Snapshot,
         progress: &Progress,
     ) -> Result<bool> {
-        let put = request::put(self.progress_key(), progress.to_string());
+        let put = request::put(self.progress_key(), progress.encode());
         self.write_if_unchanged(snapshot, vec![put.op()]).await
     }
 

@@ -37,6 +37,6 @@ mod restored;
 pub use guard::{Admission, IdentityGuard};
 pub use keys::{DatabaseKeys, Replacement};
 pub use parts::{Identity, token_of};
-pub use progress::Progress;
+pub use progress::{FileProgress, Progress};
 pub use record::boot_id;
 pub(crate) use record::{file_location, token};

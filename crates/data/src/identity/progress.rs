@@ -4,66 +4,99 @@
 //! in the file and then in the store. A file with a lower number than the store's lacks changes.
 //!
 //! ```text
-//! /databases/v1/default/user/progress    "7f3a 1042": the token and the number
+//! /databases/v1/default/user/progress    {"token":"7f3a","number":1042,"restores":[]}
 //! ```
 //!
 //! The number follows the store's revision. So a restored file soon overtakes the file that it has
 //! replaced. The key has no further separator, which makes earlier releases skip it.
 
-use std::{fmt, time::Duration};
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use catena_middleware::error::Result;
+use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::sleep};
 
 use super::{DatabaseKeys, Identity, keys::Snapshot, token_of};
 use crate::{Access, Database, FromRow, error::store_error, pools::Pools, row, values};
 
-/// The shortest time between two writes to the store. A file that lacks only the changes of this
-/// time is not noticed.
+/// The shortest time between two writes to the store. After a crash, a file that lacks only the
+/// changes of this time is not noticed.
 const PAUSE: Duration = Duration::from_secs(10);
 
-const RAISE: &str = "INSERT INTO catena_progress VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE
+/// The most restores that the store remembers.
+const RESTORES_MAX: usize = 8;
+
+const RAISE: &str = "INSERT INTO catena_progress VALUES (?, ?, ?, ?, NULL) ON CONFLICT DO UPDATE
     SET number = MAX(COALESCE(number, 0), excluded.number), identity = excluded.identity";
 
-row! { struct Saved { number: Option<i64>, identity: String } }
+row! { struct Saved { number: Option<i64>, identity: String, restore: Option<i64> } }
 
-/// What the store knows about the newest state of a file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Progress {
-    /// The random token of the database.
-    pub token: String,
-    /// The file has at least this number.
-    pub number: i64,
+/// What a file knows about its own state.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FileProgress {
+    /// `None` if the file was never served, or not since its restore.
+    pub number: Option<i64>,
+    /// The random id of the restore that has created the file.
+    pub restore: Option<i64>,
 }
 
-impl Progress {
-    /// Creates the table of a file. A restore sets `number` to `NULL`, which no number exceeds.
+impl FileProgress {
+    /// Creates the table in a file.
     pub const CREATE_TABLE: &str = "CREATE TABLE IF NOT EXISTS catena_progress (
         namespace TEXT NOT NULL,
         service TEXT NOT NULL,
         number BIGINT,
         identity TEXT NOT NULL,
+        restore BIGINT,
         PRIMARY KEY (namespace, service)
     )";
-
-    /// Reads the value of the store's key.
-    pub fn parse(value: &[u8]) -> Option<Self> {
-        let (token, number) = str::from_utf8(value).ok()?.split_once(' ')?;
-        Some(Self {
-            token: token.to_owned(),
-            number: number.parse().ok()?,
-        })
-    }
-
-    /// Whether a file with this token and this number lacks changes. A file without a row has the number 0.
-    pub fn is_ahead_of(&self, token: &str, number: Option<i64>) -> bool {
-        self.token == token && number.is_some_and(|number| number < self.number)
-    }
 }
 
-impl fmt::Display for Progress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.token, self.number)
+/// What the store knows about the newest state of a file.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Progress {
+    /// The random token of the database.
+    token: String,
+    /// The file has at least this number.
+    pub number: i64,
+    /// The restores whose files have been served, the latest first.
+    restores: Vec<i64>,
+}
+
+impl Progress {
+    /// Reads the value of the store's key.
+    pub fn parse(value: &[u8]) -> Option<Self> {
+        serde_json::from_slice(value).ok()
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("texts and numbers can be serialised")
+    }
+
+    /// Whether a file with this token lacks changes that nobody has chosen to give up.
+    pub fn is_ahead_of(&self, token: &str, file: FileProgress) -> bool {
+        let is_behind = match (file.number, file.restore) {
+            (Some(number), _) => number < self.number,
+            // A restore counts once, because a disk can also return to the moment after it.
+            (None, Some(restore)) => self.restores.contains(&restore),
+            (None, None) => true,
+        };
+        self.token == token && is_behind
+    }
+
+    fn raised(mut self, token: &str, file: FileProgress, revision: i64) -> Self {
+        self.token = token.to_owned();
+        self.number = revision.max(self.number.saturating_add(1));
+        if let Some(restore) = file.restore
+            && !self.restores.contains(&restore)
+        {
+            self.restores.insert(0, restore);
+            self.restores.truncate(RESTORES_MAX);
+        }
+        self
     }
 }
 
@@ -72,7 +105,8 @@ pub(super) struct ProgressCheck {
     database: Database,
     keys: DatabaseKeys,
     identity: String,
-    changes: watch::Receiver<()>,
+    /// Has seen the changes that the last number covers.
+    changes: Mutex<watch::Receiver<()>>,
 }
 
 /// The outcome of an attempt to raise the number.
@@ -94,14 +128,14 @@ impl ProgressCheck {
             database: database.patient(),
             keys: keys.clone(),
             identity: identity.to_owned(),
-            changes: writer.changes(),
+            changes: Mutex::new(writer.changes()),
         })
     }
 
     /// Whether the machine has restarted, or the file was copied, since the file was last served.
     pub(super) async fn has_moved(&self) -> Result<bool> {
         let saved = self.read().await?;
-        Ok(saved.is_some_and(|saved| saved.number.is_some() && saved.identity != self.identity))
+        Ok(saved.is_some_and(|saved| saved.identity != self.identity))
     }
 
     /// The file is read after the snapshot, so other instances on the same file cannot make it look old.
@@ -109,17 +143,16 @@ impl ProgressCheck {
         let Some(progress) = &snapshot.progress else {
             return Ok(false);
         };
-        let number = self.read().await?.map_or(Some(0), |saved| saved.number);
-        Ok(progress.is_ahead_of(token_of(&self.identity), number))
+        Ok(progress.is_ahead_of(token_of(&self.identity), self.of_file().await?))
     }
 
     /// Raises the number now, and after each change. Completes only if the file turns out to be old.
     pub(super) async fn keep_raising(&self) {
-        let mut changes = self.changes.clone();
         loop {
-            match self.raise(&mut changes).await {
+            match self.raise().await {
                 Ok(Round::Raised) => {
                     sleep(PAUSE).await;
+                    let mut changes = self.changes().clone();
                     let _the_database_keeps_the_sender = changes.changed().await;
                 }
                 Ok(Round::Overtaken) => {}
@@ -133,18 +166,26 @@ impl ProgressCheck {
         }
     }
 
-    async fn raise(&self, changes: &mut watch::Receiver<()>) -> Result<Round> {
+    /// Covers the last changes before the instance stops.
+    pub(super) async fn finish(&self) -> Result<()> {
+        let has_changed = self.changes().has_changed().unwrap_or(false);
+        if has_changed {
+            while let Round::Overtaken = self.raise().await? {}
+        }
+        Ok(())
+    }
+
+    async fn raise(&self) -> Result<Round> {
         let snapshot = self.keys.read().await.map_err(store_error)?;
-        if self.is_old(&snapshot).await? {
+        let token = token_of(&self.identity);
+        let file = self.of_file().await?;
+        let last = snapshot.progress.clone().unwrap_or_default();
+        if last.is_ahead_of(token, file) {
             return Ok(Round::FileIsOld);
         }
 
-        let last = snapshot.progress.as_ref().map_or(0, |last| last.number);
-        let progress = Progress {
-            token: token_of(&self.identity).to_owned(),
-            number: snapshot.revision.max(last.saturating_add(1)),
-        };
-        self.write(progress.number, changes).await?;
+        let progress = last.raised(token, file, snapshot.revision);
+        self.write(progress.number).await?;
 
         let written = self.keys.put_progress(&snapshot, &progress).await;
         if written.map_err(store_error)? {
@@ -154,16 +195,31 @@ impl ProgressCheck {
         }
     }
 
-    async fn write(&self, number: i64, changes: &mut watch::Receiver<()>) -> Result<()> {
+    async fn write(&self, number: i64) -> Result<()> {
         let keys = &self.keys;
         let mut session = self.database.acquire(Access::Write).await?;
-        session.execute(Progress::CREATE_TABLE, values![]).await?;
+        session
+            .execute(FileProgress::CREATE_TABLE, values![])
+            .await?;
         let row = values![&keys.namespace, &keys.service, number, &self.identity];
         session.execute(RAISE, row).await?;
 
         // The session has the only connection that writes, so the number covers all changes so far.
-        changes.mark_unchanged();
+        self.changes().mark_unchanged();
         Ok(())
+    }
+
+    fn changes(&self) -> MutexGuard<'_, watch::Receiver<()>> {
+        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn of_file(&self) -> Result<FileProgress> {
+        Ok(match self.read().await? {
+            Some(Saved {
+                number, restore, ..
+            }) => FileProgress { number, restore },
+            None => FileProgress::default(),
+        })
     }
 
     async fn read(&self) -> Result<Option<Saved>> {
