@@ -233,6 +233,18 @@ fn new_user_never_gets_the_id_of_a_deleted_one() {
 
     run(&format!("backup recover --undo {mistake} --apply"));
     assert_eq!(create_user(&gateway), Ok(last_id + 1));
+
+    // The history knows the ids that a backup lacks.
+    run("etcdctl snapshot save monday.db");
+    assert_eq!(create_user(&gateway), Ok(last_id + 2));
+    run("etcdctl del /users/ --prefix");
+    run("backup recover monday.db --prefix /users/ --apply");
+    assert_eq!(create_user(&gateway), Ok(last_id + 3));
+
+    let mistake = revision(&run("etcdctl del /users/v1/default/ids/ --prefix -w json"));
+    wait_until("the deletion of only the records is reported", || {
+        run("etcdctl get /observe/v1/ --prefix").contains(&format!("/deletions/{mistake}/"))
+    });
 }
 
 /// Returns the id of the user, or the status of the response if there is one.

@@ -14,11 +14,10 @@ use catena_client::{
 use catena_data::DatabaseKeys;
 use catena_key_roots::{Key, Kind};
 use catena_terminal::{print, print_to_stderr};
-use catena_util::task::try_join_all;
 
 use super::{
     command::{NOT_APPLIED, Recovery},
-    document,
+    counter, document,
 };
 use crate::databases::Databases;
 
@@ -86,9 +85,11 @@ pub(super) struct Change {
 }
 
 impl Change {
-    /// The earlier version of the key.
-    fn version(&self) -> i64 {
-        self.earlier.as_ref().map_or(0, |pair| pair.version)
+    /// The earlier state, if the key is a counter.
+    fn counter(&self) -> Option<&KeyValueView> {
+        self.earlier
+            .as_ref()
+            .filter(|_| self.restores(Kind::Counter))
     }
 
     fn restores(&self, kind: Kind) -> bool {
@@ -110,6 +111,11 @@ pub(super) async fn show_and_apply(
     store: Arc<dyn Kv>,
     mut changes: Vec<Change>,
 ) -> Result<()> {
+    let mut knows_last_ids = true;
+    if recovery.is_from_backup() {
+        let updated = update_counters(&*store, &mut changes).await;
+        knows_last_ids = updated.context("cannot read the history of the store")?;
+    }
     skip_outdated(&*store, &mut changes)
         .await
         .context("cannot read the store")?;
@@ -162,10 +168,10 @@ pub(super) async fn show_and_apply(
              these tokens again",
         );
     }
-    if recovery.is_from_backup() && changes.iter().any(|change| change.restores(Kind::Counter)) {
+    if !knows_last_ids && changes.iter().any(|change| change.restores(Kind::Counter)) {
         print_to_stderr(
-            "warning: the backup lacks the users who have signed up since, so new users will get \
-             their ids; if the store still has its history, use --undo instead",
+            "warning: the store no longer has the last id of the users in its history, so the ids of \
+             users who have signed up after the backup will be given out again",
         );
     }
 
@@ -179,6 +185,20 @@ pub(super) async fn show_and_apply(
         print(NOT_APPLIED);
     }
     Ok(())
+}
+
+/// Gives the counters of a backup their last state. Returns whether the store's history has all of these.
+async fn update_counters(store: &dyn Kv, changes: &mut [Change]) -> Result<bool> {
+    let mut has_all = true;
+    for change in changes {
+        if let Some(saved) = change.counter() {
+            match counter::last_state(store, saved).await? {
+                Some(last) => change.earlier = Some(last),
+                None => has_all = false,
+            }
+        }
+    }
+    Ok(has_all)
 }
 
 /// Skips the keys whose lease has ended, and the counters and identities of databases that have a successor.
@@ -195,7 +215,9 @@ async fn skip_outdated(store: &dyn Kv, changes: &mut [Change]) -> Result<()> {
             is_alive.extend([(lease, has_time_left)]);
         }
 
-        if change.restores(Kind::Counter) && has_counted_further(store, change).await? {
+        if let Some(earlier) = change.counter()
+            && counter::has_counted_further(store, earlier).await?
+        {
             change.action = Action::Keep("it has counted further since");
         } else if !is_alive[&lease] {
             change.action = Action::Skip("its lease has ended");
@@ -206,34 +228,6 @@ async fn skip_outdated(store: &dyn Kv, changes: &mut [Change]) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// The present version of a key; 0 if it is absent.
-async fn version(store: &dyn Kv, key: &Bytes) -> Result<i64> {
-    let found = store.range(request::get(key.clone())).await?.kvs.pop();
-    Ok(found.map_or(0, |pair| pair.view().version))
-}
-
-/// Writes a counter until it has its earlier version. A store has no other way to set a version. Only the
-/// last write leaves the value empty, so no id is given out on the way.
-async fn raise(store: &dyn Kv, counter: &Change) -> Result<()> {
-    let put = |value: &'static str| store.put(request::put(counter.key.clone(), value));
-    loop {
-        let lacking = counter.version() - version(store, &counter.key).await?;
-        if lacking <= 1 {
-            put("").await?;
-            return Ok(());
-        }
-        let puts = (1..lacking).take(BATCH_KEYS_MAX);
-        try_join_all(puts.map(|_| put("being recovered"))).await?;
-    }
-}
-
-/// Whether a counter gives out ids again, and none of the earlier ones.
-async fn has_counted_further(store: &dyn Kv, counter: &Change) -> Result<bool> {
-    let found = store.range(request::get(counter.key.clone())).await?;
-    let present = found.kvs.first().map(|pair| pair.view());
-    Ok(present.is_some_and(|pair| pair.value.is_empty() && pair.version >= counter.version()))
 }
 
 /// Whether the store has any identity for the service in this key.
@@ -282,9 +276,9 @@ async fn apply(recovery: &Recovery<'_>, store: Arc<dyn Kv>, changes: Vec<Change>
     copy(&*store, &copies).await?;
 
     // New users wait for the counter, so that none of them takes the address of an old one.
-    for counter in &counters {
-        let raised = raise(&*store, counter).await;
-        raised.with_context(|| format!("cannot raise {}", shown(&counter.key)))?;
+    for earlier in counters.iter().filter_map(Change::counter) {
+        let raised = counter::raise(&*store, earlier).await;
+        raised.with_context(|| format!("cannot raise {}", shown(&earlier.key)))?;
     }
 
     let mut documents = Vec::new();

@@ -9,6 +9,7 @@
 
 mod changes;
 mod command;
+mod counter;
 mod document;
 mod history;
 mod keys;

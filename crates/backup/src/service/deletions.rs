@@ -5,8 +5,8 @@
 //!
 //! - deleted a shared secret, or the counter of the users' ids,
 //! - deleted a revocation whose lease has not ended, or
-//! - emptied a root, or the folder of the accounts, in a way that no command does, and one of the keys
-//!   had no lease.
+//! - emptied a root, or the folder of the accounts or users, in a way that no command does, and one of
+//!   the keys had no lease.
 //!
 //! Keys that the running system has written again do not count. A new secret is not the old one, so it
 //! counts. The report is a key of [`Records`], and fails the health check `keys`.
@@ -108,12 +108,7 @@ impl RootWatch {
 
     /// Reports the revision if one of its keys is lost.
     async fn judge(&self, revision: i64, mut keys: Vec<Bytes>) -> Result<()> {
-        let accounts = keys.iter().filter(|key| Key::of(key).kind == Kind::Account);
-        let folder = if accounts.count() > 1 {
-            "accounts/"
-        } else {
-            ""
-        };
+        let folder = self.folder_with_several(&keys).unwrap_or_default();
         let is_emptied =
             !self.may_be_command(&keys).await? && self.was_empty(folder, revision).await?;
         let is_irreplaceable =
@@ -131,19 +126,30 @@ impl RootWatch {
             return Ok(());
         }
 
-        // No service writes a counter again, so its report need not wait.
-        if suspects
+        // No service brings such a key back, so its report need not wait, and comes before a hasty stop.
+        if !suspects
             .iter()
-            .all(|suspect| Key::of(&suspect.key).kind != Kind::Counter)
+            .any(|suspect| is_irreplaceable(&suspect.key))
         {
             sleep(SETTLE_TIME).await;
         }
-        for suspect in suspects {
-            if self.is_lost(&suspect).await? {
-                return self.report(revision).await;
+        if self.is_any_lost(&suspects).await? {
+            let deletion = self.report(revision).await?;
+            // An undo may have ended just before the report, and so could not remove it.
+            if !self.is_any_lost(&suspects).await? {
+                self.records.delete_deletion(&deletion).await?;
             }
         }
         Ok(())
+    }
+
+    /// The folder of the accounts or of the users, if several of these keys are in it.
+    fn folder_with_several(&self, keys: &[Bytes]) -> Option<&'static str> {
+        ["accounts/", "ids/"].into_iter().find(|folder| {
+            let start = format!("{}{folder}", self.prefix);
+            let inside = keys.iter().filter(|key| key.starts_with(start.as_bytes()));
+            inside.count() > 1
+        })
     }
 
     /// Whether one of Catena's commands may have deleted these keys. None deletes the whole history of
@@ -217,6 +223,15 @@ impl RootWatch {
         Ok(self.kv.lease_time_to_live(request).await?.ttl > 0)
     }
 
+    async fn is_any_lost(&self, suspects: &[KeyValueView]) -> Result<bool> {
+        for suspect in suspects {
+            if self.is_lost(suspect).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     async fn is_lost(&self, before: &KeyValueView) -> Result<bool> {
         let Some(present) = self.get(before.key.clone(), 0).await? else {
             return Ok(true);
@@ -237,7 +252,7 @@ impl RootWatch {
         Ok(found.kvs.first().map(|pair| pair.view()))
     }
 
-    async fn report(&self, revision: i64) -> Result<()> {
+    async fn report(&self, revision: i64) -> Result<Deletion> {
         tracing::warn!(
             revision,
             prefix = self.prefix,
@@ -247,6 +262,7 @@ impl RootWatch {
             revision,
             prefix: self.prefix.clone(),
         };
-        self.records.put_deletion(&deletion).await
+        self.records.put_deletion(&deletion).await?;
+        Ok(deletion)
     }
 }

@@ -153,7 +153,8 @@ fn refusal(store: &StoreDatabase) -> Error {
     let key = counter_key(store);
     Error::of(&reasons::UNAVAILABLE).with_message(format!(
         "{key} was deleted or overwritten in the store, so a new user could get the id of an old one: \
-         repair it with `catena backup recover`. To accept old ids instead, run \
+         run `catena backup recover --undo REVISION`, with the revision from `catena status` or \
+         `catena ctl audit`. If old ids do no harm, as in a test system, run \
          `catena etcdctl put {key} ''`"
     ))
 }
