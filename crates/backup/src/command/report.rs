@@ -25,7 +25,8 @@ pub(super) fn report(path: &Path, manifest: &Manifest) -> ExitCode {
     let advice = if manifest.missing.is_empty() {
         "see the check `keys` of `catena status`"
     } else {
-        "their machine must run, with a service `backup` whose settings name the files in use"
+        "their machine must run, with a service `backup` whose settings name the files in use; \
+         `catena status` shows whether these files are old"
     };
     print_to_stderr(format_args!("catena: INCOMPLETE: {lack}: {advice}"));
     ExitCode::FAILURE

@@ -160,6 +160,11 @@ impl Saves {
         own: &Instance,
         now: Now,
     ) -> Option<i64> {
+        // Before the first backup, the measured age is that of a missing schedule.
+        if last.file.is_empty() {
+            return None;
+        }
+
         let date_ms = now.wall_ms - millis(self.last_age.measure(&last.file, last.since_ms, now));
         let is_wrong = date_ms.abs_diff(last.since_ms) > DATE_ERROR_MS_MAX;
         (is_wrong && last.machine == own.machine).then_some(date_ms)

@@ -335,3 +335,16 @@ fn lasting_problem_stays_in_the_store_and_is_logged_with_pauses() {
         assert_eq!(report, expected, "{second}");
     }
 }
+
+#[test]
+fn schedule_without_a_backup_keeps_its_date() {
+    let mut saves = Saves::default();
+    let own = Instance::default();
+    let begun = Schedule {
+        since_ms: 900_000,
+        ..Schedule::default()
+    };
+
+    saves.corrected_date(&Schedule::default(), &own, at(900));
+    assert_eq!(saves.corrected_date(&begun, &own, at(901)), None);
+}
