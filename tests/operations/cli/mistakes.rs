@@ -194,6 +194,39 @@ fn backups_outlast_a_compaction_and_their_secret_can_be_replaced() {
     );
 }
 
+/// Y8.
+#[test]
+fn deletion_in_a_full_store_is_reported_after_the_compaction() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let _member = member.start(&["--quota-backend-bytes=4194304"]);
+    let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
+    run("ctl auth replace-secrets");
+
+    let service =
+        "run backup --backup-listen 127.0.0.1:0 --backup-interval off --backup-reserve 1MiB";
+    let mut service = RunningProgram::start(&mut command(&member, dir.path(), service));
+    wait_until("the backup service runs", || {
+        run("etcdctl get /observe/v1/ --prefix").contains("/instances/")
+    });
+
+    let large_put = format!("etcdctl put /filler {}", "x".repeat(100_000));
+    wait_until("the store is full", || {
+        let put = output(&mut command(&member, dir.path(), &large_put));
+        stderr(&put).contains("database space exceeded")
+    });
+    let mistake = revision(&run("etcdctl del /backup/ --prefix -w json"));
+    service.wait_for("somebody has deleted keys");
+
+    let last = revision(&run("etcdctl del /filler -w json"));
+    run(&format!("etcdctl compact {last} --physical"));
+    run("etcdctl defrag --command-timeout=60s");
+    run("etcdctl alarm disarm");
+    wait_until("the deletion is reported", || {
+        run("etcdctl get /observe/v1/ --prefix").contains(&format!("/deletions/{mistake}/"))
+    });
+}
+
 /// Y8, Y10.
 #[test]
 fn new_user_never_gets_the_id_of_a_deleted_one() {
@@ -240,6 +273,11 @@ fn new_user_never_gets_the_id_of_a_deleted_one() {
     run("etcdctl del /users/ --prefix");
     run("backup recover monday.db --prefix /users/ --apply");
     assert_eq!(create_user(&gateway), Ok(last_id + 3));
+
+    // It also knows the ids between two deletions.
+    run("etcdctl del /users/ --prefix");
+    run("backup recover monday.db --prefix /users/ --apply");
+    assert_eq!(create_user(&gateway), Ok(last_id + 4));
 
     let mistake = revision(&run("etcdctl del /users/v1/default/ids/ --prefix -w json"));
     wait_until("the deletion of only the records is reported", || {

@@ -84,23 +84,10 @@ impl History {
 
         let mut history = Self::default();
         let read = async {
-            // Every revision changes a key, so a watch of all keys sees each of them.
-            let all = WatchCreateRequest {
-                start_revision: first,
-                prev_kv: true,
-                ..request::watch_prefix("")
-            };
-            let mut watcher = store.watch(all).await?;
-            let mut revision = 0;
-            while revision < head {
-                let next = timeout(SILENCE_MAX, watcher.next()).await;
-                for event in next
-                    .context("the store has stopped sending its history")??
-                    .events
-                {
-                    revision = history.add(&event, chosen, prefix);
-                }
-            }
+            replay(store, first..=head, |event| {
+                history.add(event, chosen, prefix)
+            })
+            .await?;
 
             // After a compaction, events come without their previous values.
             store.range(count_at(first - 1)).await?;
@@ -120,8 +107,7 @@ impl History {
         }
     }
 
-    /// Returns the revision of the event.
-    pub(super) fn add(&mut self, event: &Event, chosen: &[Revisions], prefix: &str) -> i64 {
+    pub(super) fn add(&mut self, event: &Event, chosen: &[Revisions], prefix: &str) {
         let pair = event.kv().map(|pair| pair.view()).unwrap_or_default();
         let (key, revision) = (pair.key.clone(), pair.mod_revision);
 
@@ -147,13 +133,38 @@ impl History {
             };
             self.keys.insert(key, touched);
         }
-        revision
     }
 
     /// Whether a key is in the history of a document that has new versions, which may have its number.
     pub(super) fn has_successor(&self, key: &[u8]) -> bool {
         document_in_history(key).is_some_and(|document| self.republished.contains(&document))
     }
+}
+
+/// Visits the events of these revisions in order, and possibly some later events.
+pub(super) async fn replay(
+    store: &dyn Kv,
+    revisions: Revisions,
+    mut visit: impl FnMut(&Event),
+) -> Result<()> {
+    // Every revision changes a key, so a watch of all keys sees each of them.
+    let all = WatchCreateRequest {
+        start_revision: *revisions.start(),
+        prev_kv: true,
+        ..request::watch_prefix("")
+    };
+    let mut watcher = store.watch(all).await?;
+
+    let mut revision = 0;
+    while revision < *revisions.end() {
+        let next = timeout(SILENCE_MAX, watcher.next()).await;
+        let response = next.context("the store has stopped sending its history")??;
+        for event in &response.events {
+            visit(event);
+            revision = event.kv().map_or(revision, |pair| pair.view().mod_revision);
+        }
+    }
+    Ok(())
 }
 
 /// The document to whose history a key belongs.

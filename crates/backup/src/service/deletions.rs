@@ -63,11 +63,20 @@ struct RootWatch {
 
 impl RootWatch {
     async fn run(mut self) {
+        let mut has_warned = false;
         loop {
             let Err(error) = self.follow().await;
-            tracing::debug!(%error, prefix = self.prefix, "cannot watch for deleted keys");
-            if error.is_compacted() || error.is_future_revision() {
+            let has_lost_position = error.is_compacted() || error.is_future_revision();
+            if has_lost_position {
                 self.next_revision = 0;
+            }
+
+            // Other checks report an outage of the store.
+            if has_warned || has_lost_position || error.is_transient() {
+                tracing::debug!(%error, prefix = self.prefix, "cannot watch for deleted keys");
+            } else {
+                tracing::warn!(%error, prefix = self.prefix, "cannot watch for deleted keys");
+                has_warned = true;
             }
             sleep(RETRY_PAUSE).await;
         }
@@ -134,11 +143,7 @@ impl RootWatch {
             sleep(SETTLE_TIME).await;
         }
         if self.is_any_lost(&suspects).await? {
-            let deletion = self.report(revision).await?;
-            // An undo may have ended just before the report, and so could not remove it.
-            if !self.is_any_lost(&suspects).await? {
-                self.records.delete_deletion(&deletion).await?;
-            }
+            self.report(revision, &suspects).await;
         }
         Ok(())
     }
@@ -252,7 +257,9 @@ impl RootWatch {
         Ok(found.kvs.first().map(|pair| pair.view()))
     }
 
-    async fn report(&self, revision: i64) -> Result<Deletion> {
+    /// Tries until the report is written. A full store refuses it until a compaction, after which the
+    /// revision could not be judged again.
+    async fn report(&self, revision: i64, suspects: &[KeyValueView]) {
         tracing::warn!(
             revision,
             prefix = self.prefix,
@@ -262,7 +269,18 @@ impl RootWatch {
             revision,
             prefix: self.prefix.clone(),
         };
-        self.records.put_deletion(&deletion).await?;
-        Ok(deletion)
+        while let Err(error) = self.write_report(&deletion, suspects).await {
+            tracing::debug!(%error, revision, "cannot report the deleted keys; trying again");
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn write_report(&self, deletion: &Deletion, suspects: &[KeyValueView]) -> Result<()> {
+        self.records.put_deletion(deletion).await?;
+        // An undo may have ended before the report, and so could not remove it.
+        if !self.is_any_lost(suspects).await? {
+            self.records.delete_deletion(deletion).await?;
+        }
+        Ok(())
     }
 }

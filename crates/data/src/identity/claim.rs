@@ -27,7 +27,7 @@ use super::{
     copies::CopyCheck,
     keys::{Entry, Snapshot},
     other_store::OtherStore,
-    parts::{ANY_KAFKA, token_of},
+    parts::{ANY_KAFKA, Identity, token_of},
     progress::ProgressCheck,
     record::Record,
     restored::Restored,
@@ -299,7 +299,7 @@ impl Claimant {
 
     /// Whether an earlier release has written the entry, for what may be the same Kafka cluster.
     fn is_any_kafka(&self, entry: &Entry) -> bool {
-        entry.identity == ANY_KAFKA && self.identity.starts_with(ANY_KAFKA)
+        entry.identity == ANY_KAFKA && Identity::parse(&self.identity) == Identity::Kafka
     }
 
     fn own_member(&self, snapshot: &Snapshot) -> Option<String> {

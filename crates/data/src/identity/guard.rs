@@ -154,8 +154,10 @@ impl IdentityGuard {
         claimant.other_store = OtherStore::new(database, claimant.keys.owner());
         claimant.restored = Restored::find(&patient, &claimant.keys).boxed().await;
         claimant.progress = ProgressCheck::new(database, &claimant.keys, &record.identity);
-        if is_embedded && let Some(progress) = &claimant.progress {
-            claimant.may_be_old = progress.has_moved().boxed().await.map_err(load_error)?;
+        if let Some(progress) = &claimant.progress {
+            let was_found_old = progress.was_found_old().boxed().await.map_err(load_error)?;
+            let has_moved = progress.has_moved().boxed().await.map_err(load_error)?;
+            claimant.may_be_old = was_found_old || (is_embedded && has_moved);
         }
 
         let (state, database) = (watch::Sender::new(State::Pending), Some(database.clone()));
@@ -286,7 +288,7 @@ impl ClaimTask {
                 Ok(Answer::Undecided) => drop(self.state.send_replace(State::Undecided)),
                 Ok(Answer::Copy) => self.set_refused(&self.copy_refusal()),
                 Ok(Answer::OtherStore) => self.set_refused(&self.other_store_refusal()),
-                Ok(Answer::Old) => self.set_refused(&self.old_file_refusal()),
+                Ok(Answer::Old) => self.refuse_old_file().await,
                 Ok(Answer::Unreadable(error)) => {
                     let cause = error.message();
                     self.set_refused(&format!("cannot read the table catena_progress: {cause}"));
@@ -314,12 +316,27 @@ impl ClaimTask {
 
     async fn refuse(&mut self) {
         let message = self.refusal();
-        // An instance that serves must stop at once. Others first make the verdict outlive a restart.
+        self.stop_serving();
+        self.save(Verdict::Refused).await;
+        self.set_refused(&message);
+    }
+
+    async fn refuse_old_file(&mut self) {
+        self.stop_serving();
+        self.claimant.may_be_old = true;
+        if let Some(progress) = &self.claimant.progress
+            && let Err(error) = progress.mark_as_old().boxed().await
+        {
+            tracing::warn!(%error, "cannot write to the table catena_progress");
+        }
+        self.set_refused(&self.old_file_refusal());
+    }
+
+    /// An instance that serves must stop at once. Others first make their refusal outlive a restart.
+    fn stop_serving(&self) {
         if *self.state.borrow() == State::Serving {
             self.state.send_replace(State::Unconfirmed);
         }
-        self.save(Verdict::Refused).await;
-        self.set_refused(&message);
     }
 
     fn set_refused(&self, message: &str) {
@@ -412,9 +429,10 @@ impl ClaimTask {
             );
         }
 
-        self.state.send_replace(match is_serving {
-            true => State::Serving,
-            false => State::Unconfirmed,
+        self.state.send_replace(if is_serving {
+            State::Serving
+        } else {
+            State::Unconfirmed
         });
     }
 

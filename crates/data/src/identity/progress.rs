@@ -32,6 +32,12 @@ const RESTORES_MAX: usize = 8;
 const RAISE: &str = "INSERT INTO catena_progress VALUES (?, ?, ?, ?, NULL) ON CONFLICT DO UPDATE
     SET number = MAX(COALESCE(number, 0), excluded.number), identity = excluded.identity";
 
+/// Stands in the column `identity` of a file that was found to be old, until that file is accepted.
+const FOUND_OLD: &str = "old";
+
+const MARK: &str = "INSERT INTO catena_progress VALUES (?, ?, NULL, ?, NULL) ON CONFLICT DO UPDATE
+    SET identity = excluded.identity";
+
 row! { struct Saved { number: Option<i64>, identity: String, restore: Option<i64> } }
 
 /// What a file knows about its own state.
@@ -89,7 +95,9 @@ impl Progress {
 
     fn raised(mut self, token: &str, file: FileProgress, revision: i64) -> Self {
         self.token = token.to_owned();
-        self.number = revision.max(self.number.saturating_add(1));
+        // The file is ahead if the store has lost its data, or was restored from a snapshot.
+        let highest = self.number.max(file.number.unwrap_or_default());
+        self.number = revision.max(highest.saturating_add(1));
         if let Some(restore) = file.restore
             && !self.restores.contains(&restore)
         {
@@ -136,6 +144,26 @@ impl ProgressCheck {
     pub(super) async fn has_moved(&self) -> Result<bool> {
         let saved = self.read().await?;
         Ok(saved.is_some_and(|saved| saved.identity != self.identity))
+    }
+
+    /// Whether the store's last answer was that the file is old.
+    pub(super) async fn was_found_old(&self) -> Result<bool> {
+        let saved = self.read().await?;
+        Ok(saved.is_some_and(|saved| saved.identity == FOUND_OLD))
+    }
+
+    /// Makes that answer outlive a restart, after which the store may be down.
+    pub(super) async fn mark_as_old(&self) -> Result<()> {
+        if self.was_found_old().await? {
+            return Ok(());
+        }
+        let mut session = self.database.acquire(Access::Write).await?;
+        session
+            .execute(FileProgress::CREATE_TABLE, values![])
+            .await?;
+        let row = values![&self.keys.namespace, &self.keys.service, FOUND_OLD];
+        session.execute(MARK, row).await?;
+        Ok(())
     }
 
     /// The file is read after the snapshot, so other instances on the same file cannot make it look old.

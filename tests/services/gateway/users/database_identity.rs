@@ -25,6 +25,12 @@ fn sqlite(directory: &TempDir, name: &str) -> String {
     format!("sqlite:{}", directory.path().join(name).display())
 }
 
+/// A client for a port on which nothing listens.
+fn absent_store() -> Arc<dyn Kv> {
+    let client = Remote::builder(&[format!("http://127.0.0.1:{}", free_port())]).connect();
+    Arc::new(client.unwrap())
+}
+
 /// Waits until an instance serves, or says that its database differs. Returns whether it serves.
 async fn is_accepted(instance: &UserInstance) -> bool {
     let verdict = wait_until("the store's verdict", STEP_TIMEOUT, async || {
@@ -228,6 +234,34 @@ async fn snapshot_of_a_running_instance_is_refused_after_a_later_write() {
         refusal.message().contains("lacks its latest changes"),
         "{refusal}"
     );
+    returned.service.close().await;
+
+    let restarted = UserInstance::open(&absent_store(), &sqlite(&directory, "a")).await;
+    assert!(restarted.create("").await.is_err());
+}
+
+/// D6.
+#[tokio::test]
+async fn old_file_is_refused_by_a_store_with_lower_revisions() {
+    let (_first_store, first) = start_store().await;
+    let (_second_store, second) = start_store().await;
+    let directory = tempdir().unwrap();
+    let serve = async |kv: &Arc<dyn Kv>| {
+        let earlier = progress(kv).await;
+        let instance = UserInstance::open(kv, &sqlite(&directory, "a")).await;
+        wait_for_progress(kv, earlier).await;
+        instance.service.close().await;
+    };
+
+    for _ in 0..100 {
+        first.put(request::put("/filler", "")).await.unwrap();
+    }
+    serve(&first).await;
+    copy(&directory, "a", "snapshot");
+    serve(&second).await;
+
+    let returned = UserInstance::open(&second, &sqlite(&directory, "snapshot")).await;
+    assert!(!is_accepted(&returned).await);
 }
 
 #[tokio::test]
@@ -315,9 +349,7 @@ async fn the_last_verdict_applies_while_the_store_is_down() {
     store.members[0].stop().unwrap();
     confirmed.list().await.unwrap();
 
-    // Nothing listens on this port.
-    let absent = Remote::builder(&[format!("http://127.0.0.1:{}", free_port())]).connect();
-    let absent: Arc<dyn Kv> = Arc::new(absent.unwrap());
+    let absent = absent_store();
     for (kv, name, is_served) in [
         (&failing, "confirmed", true),
         (&failing, "refused", false),
