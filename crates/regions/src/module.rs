@@ -33,7 +33,7 @@ const NAME: TypedKey<String> = Key::new(
 .parse(global_store::region_name)
 .typed();
 
-const ENDPOINTS: TypedKey<String> = global_store::ENDPOINTS.typed();
+const ENDPOINTS: TypedKey<Vec<String>> = global_store::ENDPOINTS.typed();
 
 const DNS_LISTEN: TypedKey<Option<String>> = Key::new(
     "dns-listen",
@@ -89,13 +89,14 @@ impl Module for RegionModule {
     }
 
     fn check(&self, settings: &ModuleSettings) -> Result<(), String> {
-        match [NAME, ENDPOINTS]
-            .into_iter()
-            .find(|it| settings.get(it).is_empty())
-        {
-            Some(it) => Err(format!("the region service needs --region-{}", it.key.name)),
-            None => Ok(()),
-        }
+        let missing = if settings.get(&NAME).is_empty() {
+            NAME.key.name
+        } else if settings.get(&ENDPOINTS).is_empty() {
+            ENDPOINTS.key.name
+        } else {
+            return Ok(());
+        };
+        Err(format!("the region service needs --region-{missing}"))
     }
 
     fn tables(&self) -> &'static [&'static str] {
@@ -169,7 +170,7 @@ fn new_controller(
 ) -> Result<Controller, StartError> {
     let (app, settings, metrics) = (context.app(), &context.settings, context.app().metrics());
     let endpoints = settings.get(&ENDPOINTS);
-    let endpoints = catena_text::list(&endpoints);
+    let endpoints = endpoints.iter().map(|url| catena_text::without_user(url));
     Ok(Controller {
         app: app.clone(),
         region: settings.get(&NAME),
@@ -177,7 +178,7 @@ fn new_controller(
             context,
             global_store::REQUEST_TIMEOUT,
         )?),
-        global_endpoints: Vec::from_iter(endpoints.map(catena_text::without_user)).join(","),
+        global_endpoints: Vec::from_iter(endpoints).join(","),
         roots: global_store::gateway_roots(context),
         candidate: Candidate::new(app.kv(), key(app.namespace(), "leader")),
         document,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use catena_api::order::{self as pb, State};
 use catena_data::millis;
+use catena_util::exponential_pause;
 
 use super::commands::Action;
 use crate::chain::{messages::Reply, timestamp};
@@ -12,7 +13,7 @@ use crate::chain::{messages::Reply, timestamp};
 pub(super) const MISMATCH: &str = "MISMATCH";
 
 /// The pause between two repetitions of a step doubles, up to this many times the first one.
-const BACKOFF_MAX: i64 = 10;
+const BACKOFF_MAX: u32 = 10;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timeouts {
@@ -195,8 +196,9 @@ impl Order {
             State::Manual => i64::MAX,
             state if is_final(state) => 0,
             _ => {
-                let pause = millis(timeouts.step)
-                    .saturating_mul((1 << self.repeats.min(8)).min(BACKOFF_MAX));
+                let longest = timeouts.step.saturating_mul(BACKOFF_MAX);
+                let doublings = u32::try_from(self.repeats).unwrap_or(u32::MAX);
+                let pause = millis(exponential_pause(timeouts.step, longest, doublings));
                 let latest = match self.payment_deadline(timeouts) {
                     Some(deadline) if deadline > now => deadline,
                     Some(_passed) => now.saturating_add(millis(timeouts.step)),
