@@ -8,10 +8,7 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, &'static str> {
     match point_in_time(text) {
         Ok(PointInTime::Ago(age)) => Ok(now_ms.saturating_sub(millis(age))),
         Ok(PointInTime::UnixMicros(micros)) => Ok(micros.div_euclid(1000)),
-        Err(_) => Err(
-            "expected a time before now, such as 15m, or a date and time with its zone, \
-             such as 2026-01-31T08:00:00Z",
-        ),
+        Err(_) => Err("expected a time before now, such as 15m, a date, or 2026-01-31T08:00:00Z"),
     }
 }
 

@@ -88,7 +88,7 @@ pub(crate) fn command() -> Command {
         .value_parser(attribute),
         moment(
             "since",
-            "Only traces that started at this time or later, such as 15m (before now) or \
+            "Only traces that started at this time or later: an age such as 15m, a date, or \
              2026-01-31T08:00:00Z",
         ),
         moment("until", "Only traces that started before this time"),

@@ -68,7 +68,7 @@ async fn routes_are_listed_by_host_with_their_states_and_callers() {
     let explanation = survey.explain(request).await;
     assert_eq!(
         explanation.outcome.to_string(),
-        "served by shop, if it has a token with the scope admin"
+        "served by shop, if the request has a token with the scope admin"
     );
     assert!(
         explanation.findings[0]

@@ -248,7 +248,7 @@ impl Survey {
             Err(error) => return Outcome::of(&error),
         };
         if let Some(asked) = route.auth_request() {
-            conditions.push(format!("{} approves it", asked.service()));
+            conditions.push(format!("{} approves the request", asked.service()));
             explanation.cannot_know("the answer of the service in auth-request");
         }
         if matches!(route.target, Target::Url(_)) {
@@ -334,7 +334,7 @@ impl Survey {
         let mut conditions = Vec::new();
         explanation.token = self.requirement(request.clone(), route, grpc_method)?;
         if let Some(token) = explanation.token.as_ref().filter(|token| token.needs_token) {
-            conditions.push(format!("it has {}", token.summary()));
+            conditions.push(format!("the request has {}", token.summary()));
         }
 
         if RESERVED_PATHS.contains(&request.uri().path()) {
