@@ -46,7 +46,7 @@ pub(super) struct Site {
     dir: TempDir,
 }
 
-fn with_real_addresses(text: &str) -> String {
+pub(super) fn with_real_addresses(text: &str) -> String {
     text.replace("10.0.0.", address(0).trim_end_matches('0'))
 }
 
@@ -89,7 +89,8 @@ impl Site {
             symlink(&stand_in, bin.join(name))?;
         }
 
-        let webhook = Webhook::default();
+        // After a refusal, a collector can fail its check until its own next delivery.
+        let webhook = Webhook::accepting_all();
         let receiver = webhook.clone();
         network.spawn_task("c", async move {
             receiver

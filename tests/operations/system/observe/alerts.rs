@@ -39,6 +39,11 @@ const OBJECTIVES: &str = "collector:\n  objectives:\n    - latency: 200s\n";
 pub(crate) struct Webhook(Arc<Mutex<Vec<Value>>>);
 
 impl Webhook {
+    /// A webhook that also accepts the first notification.
+    pub(crate) fn accepting_all() -> Self {
+        Self(Arc::new(Mutex::new(vec![Value::Null])))
+    }
+
     pub(crate) async fn start() -> Result<(Self, String)> {
         let (webhook, listener) = (Self::default(), TcpListener::bind("127.0.0.1:0").await?);
         let url = format!("http://{}/", listener.local_addr()?);

@@ -3,8 +3,15 @@
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use super::run::{BACKUP_INTERVAL, BACKUPS_KEPT, PROGRAM_HOST, Run};
-use crate::cluster::{faults::confirmed_orders, guards::WITH_TOKEN, site::CURL};
+use super::{
+    model::ORDERS_HOST,
+    run::{BACKUP_INTERVAL, BACKUPS_KEPT, PROGRAM_HOST, Run},
+};
+use crate::cluster::{
+    faults::confirmed_orders,
+    guards::WITH_TOKEN,
+    site::{CURL, with_real_addresses},
+};
 
 /// A line of `catena status`.
 #[derive(Debug, Deserialize)]
@@ -106,9 +113,21 @@ impl Run<'_> {
     }
 
     pub(super) fn status_names_old_databases(&self) -> Result<()> {
-        let command = "catena status >report; grep 'SQLite databases: .*catena-order' report \
-            && grep 'neither served nor saved: .*catena-order' report";
-        self.site.succeeds(command).map(drop)
+        let report = self.site.succeeds("catena status || true")?;
+        let names_orders = |text: &str| {
+            let mut lines = report.lines();
+            lines.any(|line| line.contains(text) && line.contains("catena-order"))
+        };
+        ensure!(names_orders("neither served nor saved"), "{report}");
+
+        // After an election, no member may know that the old disk lacks entries. The other line
+        // then stands alone.
+        let disk = format!("{} disk", with_real_addresses(ORDERS_HOST));
+        ensure!(
+            !report.contains(&disk) || names_orders("can repair its SQLite databases"),
+            "{report}"
+        );
+        Ok(())
     }
 
     fn history_is_long_enough(&self) -> Result<()> {
