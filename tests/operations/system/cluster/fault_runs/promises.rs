@@ -120,8 +120,8 @@ impl Run<'_> {
         };
         ensure!(names_orders("neither served nor saved"), "{report}");
 
-        // After an election, no member may know that the old disk lacks entries. The other line
-        // then stands alone.
+        // The report has a line about the disk only if the member has noticed its rollback. A
+        // change of the leader can prevent that.
         let disk = format!("{} disk", with_real_addresses(ORDERS_HOST));
         ensure!(
             !report.contains(&disk) || names_orders("can repair its SQLite databases"),
