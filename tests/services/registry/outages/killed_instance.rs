@@ -6,7 +6,7 @@ use std::{path::Path, time::Duration};
 use anyhow::{Context, Result, bail, ensure};
 use catena_api::example::{UserRequest, user_service_client::UserServiceClient};
 use catena_registry::{
-    Discovery, Registry, ServiceName, Watcher,
+    Discovery, Registry, ServiceName, Status, Watcher,
     channel::{Channel, ChannelOptions, Error},
 };
 use framework::{RunningTool, Target, Tool, wait_until};
@@ -45,6 +45,10 @@ fn start(fixture: &Fixture, id: &str, dir: &Path) -> Result<RunningTool> {
         &format!("--user-ttl={}s", TTL.as_secs()),
         &format!("--user-database=sqlite:{}", dir.join("users.db").display()),
     ])
+}
+
+fn output_of(processes: &[RunningTool]) -> String {
+    processes.iter().map(RunningTool::output).collect()
 }
 
 /// Waits until the watcher has seen the instance appear and disappear; returns the time of the
@@ -104,16 +108,14 @@ async fn killed_instance_gets_no_more_calls(fixture: &Fixture) -> Result<()> {
         ..ChannelOptions::default()
     };
     let channel = Channel::connect(&registry, &service, None, options).await?;
-    wait_until("all instances are discovered", STEP_TIMEOUT, async || {
-        (channel.instances().len() == processes.len()).then_some(())
+    // An instance is listed as `starting` until the store has confirmed its database.
+    wait_until("all instances are up", STEP_TIMEOUT, async || {
+        let slots = channel.instances();
+        let up = slots.iter().filter(|it| it.instance.status == Status::Up);
+        (up.count() == processes.len()).then_some(())
     })
     .await
-    .with_context(|| {
-        processes
-            .iter()
-            .map(RunningTool::output)
-            .collect::<String>()
-    })?;
+    .with_context(|| output_of(&processes))?;
     let mut watchers = JoinSet::new();
     for _ in 0..WATCHERS {
         let watcher = fixture.registry()?.watch(&service).await?;
@@ -124,11 +126,15 @@ async fn killed_instance_gets_no_more_calls(fixture: &Fixture) -> Result<()> {
     for _ in 0..CALLERS {
         callers.spawn(call_repeatedly(channel.clone(), stopped.clone()));
     }
-    wait_until("all instances have been called", STEP_TIMEOUT, async || {
+    let all_called = wait_until("all instances have been called", STEP_TIMEOUT, async || {
         let slots = channel.instances();
         slots.iter().all(|slot| slot.rtt.is_some()).then_some(())
-    })
-    .await?;
+    });
+    let outcome = tokio::select! {
+        called = all_called => called,
+        Some(ended) = callers.join_next() => ended?.map(drop),
+    };
+    outcome.with_context(|| format!("{:?}\n{}", channel.instances(), output_of(&processes)))?;
 
     let killed = Instant::now();
     drop(processes.remove(1));
