@@ -158,6 +158,16 @@ pub(crate) fn reset_progress(path: &Path, namespace: &str, services: &[String]) 
     Ok(connection.execute_batch(reset)?)
 }
 
+/// Raises the id of the next user, if this is a database of the user service.
+pub(crate) fn skip_user_ids(path: &Path, count: i64) -> Result<()> {
+    let connection = Connection::open(path)?;
+    if connection.table_exists(None, "sqlite_sequence")? {
+        let raise = "UPDATE sqlite_sequence SET seq = seq + ? WHERE name = 'users'";
+        connection.execute(raise, [count])?;
+    }
+    Ok(())
+}
+
 /// The progress of a service in a database.
 pub(crate) async fn progress(path: &Path, namespace: &str, service: &str) -> Result<FileProgress> {
     let path = path.to_owned();

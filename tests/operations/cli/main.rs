@@ -30,6 +30,7 @@ mod signals;
 mod snapshot;
 mod store_security;
 mod systemd;
+mod user_ids;
 
 use std::{
     io::{BufRead, BufReader},

@@ -1,6 +1,6 @@
 //! A person's mistakes, and the commands that repair them.
 
-use std::{fs, path::Path, process::Command, thread};
+use std::{fs, path::Path, process::Command};
 
 use catena_key_roots::ROOTS;
 use framework::{copy_dir, free_port, http_request_with};
@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// A command of `catena` for the store of this member. Spaces separate its arguments.
-fn command(member: &Member, dir: &Path, line: &str) -> Command {
+pub(crate) fn command(member: &Member, dir: &Path, line: &str) -> Command {
     let endpoint = format!("http://127.0.0.1:{}", member.client_port);
     let mut command = catena();
     command.current_dir(dir).args(line.split(' '));
@@ -24,7 +24,7 @@ fn command(member: &Member, dir: &Path, line: &str) -> Command {
 }
 
 /// The revision in a response of `etcdctl -w json`.
-fn revision(json: &str) -> i64 {
+pub(crate) fn revision(json: &str) -> i64 {
     let response: serde_json::Value = serde_json::from_str(json).unwrap();
     response["header"]["revision"].as_i64().unwrap()
 }
@@ -225,75 +225,6 @@ fn deletion_in_a_full_store_is_reported_after_the_compaction() {
     wait_until("the deletion is reported", || {
         run("etcdctl get /observe/v1/ --prefix").contains(&format!("/deletions/{mistake}/"))
     });
-}
-
-/// Y8, Y10.
-#[test]
-fn new_user_never_gets_the_id_of_a_deleted_one() {
-    let dir = tempfile::tempdir().unwrap();
-    let member = Member::new(dir.path(), "a");
-    let _member = member.start(&[]);
-    let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
-
-    let gateway = format!("127.0.0.1:{}", free_port());
-    let services = format!(
-        "run gateway user backup --gateway-listen {gateway} --user-database store: \
-         --user-listen 127.0.0.1:0 --backup-interval off --backup-reserve 1MiB"
-    );
-    let _services = RunningProgram::start(&mut command(&member, dir.path(), &services));
-    // `wait_until` has a runtime of its own.
-    wait_until("the first user is created", || {
-        thread::scope(|scope| {
-            scope
-                .spawn(|| create_user(&gateway).is_ok())
-                .join()
-                .unwrap()
-        })
-    });
-    wait_until("the backup service runs", || {
-        run("etcdctl get /observe/v1/ --prefix").contains("/instances/")
-    });
-    let last_id = create_user(&gateway).unwrap();
-    run(&format!("etcdctl del /users/v1/default/ids/{last_id:019}"));
-
-    let mistake = revision(&run("etcdctl del /users/ --prefix -w json"));
-    assert_eq!(create_user(&gateway), Err(Some(503)));
-    wait_until("the deletion is reported", || {
-        run("etcdctl get /observe/v1/ --prefix").contains("/deletions/")
-    });
-    let backup = output(&mut command(&member, dir.path(), "backup lacking.tar.gz"));
-    assert!(stderr(&backup).contains("INCOMPLETE"), "{backup:?}");
-
-    run(&format!("backup recover --undo {mistake} --apply"));
-    assert_eq!(create_user(&gateway), Ok(last_id + 1));
-
-    // The history knows the ids that a backup lacks.
-    run("etcdctl snapshot save monday.db");
-    assert_eq!(create_user(&gateway), Ok(last_id + 2));
-    run("etcdctl del /users/ --prefix");
-    run("backup recover monday.db --prefix /users/ --apply");
-    assert_eq!(create_user(&gateway), Ok(last_id + 3));
-
-    // It also knows the ids between two deletions.
-    run("etcdctl del /users/ --prefix");
-    run("backup recover monday.db --prefix /users/ --apply");
-    assert_eq!(create_user(&gateway), Ok(last_id + 4));
-
-    let mistake = revision(&run("etcdctl del /users/v1/default/ids/ --prefix -w json"));
-    wait_until("the deletion of only the records is reported", || {
-        run("etcdctl get /observe/v1/ --prefix").contains(&format!("/deletions/{mistake}/"))
-    });
-}
-
-/// Returns the id of the user, or the status of the response if there is one.
-#[tokio::main(flavor = "current_thread")]
-async fn create_user(gateway: &str) -> Result<i64, Option<u16>> {
-    let headers = [("content-type", "application/json")];
-    let user = r#"{"name":"Ann","age":30}"#;
-    let response = http_request_with(gateway, "POST", "/users", &headers, user).await;
-    let response = response.map_err(|_no_response| None)?;
-    let created = serde_json::from_str::<serde_json::Value>(&response.body).unwrap_or_default();
-    created["data"]["id"].as_i64().ok_or(Some(response.status))
 }
 
 /// D6.

@@ -111,11 +111,6 @@ pub(super) async fn show_and_apply(
     store: Arc<dyn Kv>,
     mut changes: Vec<Change>,
 ) -> Result<()> {
-    let mut knows_last_ids = true;
-    if recovery.is_from_backup() {
-        let updated = update_counters(&*store, &mut changes).await;
-        knows_last_ids = updated.context("cannot read the history of the store")?;
-    }
     skip_outdated(&*store, &mut changes)
         .await
         .context("cannot read the store")?;
@@ -168,12 +163,6 @@ pub(super) async fn show_and_apply(
              these tokens again",
         );
     }
-    if !knows_last_ids && changes.iter().any(|change| change.restores(Kind::Counter)) {
-        print_to_stderr(
-            "warning: the store no longer has the last id of the users in its history, so the ids of \
-             users who have signed up after the backup will be given out again",
-        );
-    }
 
     if changes.is_empty() {
         print("there is nothing to change");
@@ -185,20 +174,6 @@ pub(super) async fn show_and_apply(
         print(NOT_APPLIED);
     }
     Ok(())
-}
-
-/// Gives the counters of a backup their last state. Returns whether the store's history has all of these.
-async fn update_counters(store: &dyn Kv, changes: &mut [Change]) -> Result<bool> {
-    let mut has_all = true;
-    for change in changes {
-        if let Some(saved) = change.counter() {
-            match counter::last_state(store, saved).await? {
-                Some(last) => change.earlier = Some(last),
-                None => has_all = false,
-            }
-        }
-    }
-    Ok(has_all)
 }
 
 /// Skips the keys whose lease has ended, and the counters and identities of databases that have a successor.

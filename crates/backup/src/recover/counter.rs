@@ -1,14 +1,29 @@
 //! Recovers a counter: a key whose version is the last id that was given out.
+//!
+//! A backup lacks the ids that were given out after it, so its own version is too low.
+//!
+//! | the store's history | the counter is raised to |
+//! |---|---|
+//! | has the counter's last state | that state |
+//! | is compacted | the backup's version, plus one for each revision that is missing |
+//! | lacks too many revisions, or is that of another store | `--last-user-id`, which is then required |
 
-use anyhow::Result;
+use anyhow::{Context, Result, bail, ensure};
 use catena_api::{Event, KeyValueView};
 use catena_client::{Kv, pb::RangeRequest, request};
+use catena_terminal::print_to_stderr;
 use catena_util::task::try_join_all;
 
-use super::history;
+use super::{changes::shown, history};
 
 /// The most writes of a counter at the same time.
 const CONCURRENT_PUTS_MAX: usize = 100;
+
+/// The most ids that are skipped without `--last-user-id`. Each costs one write.
+const SKIPPED_IDS_MAX: i64 = 100_000;
+
+/// How far `--last-user-id` may be above the backup's last id, so that a typo does not fill the store.
+const GIVEN_IDS_MAX: i64 = 10_000_000;
 
 /// Whether the counter gives out ids again, and none of the earlier ones.
 pub(super) async fn has_counted_further(store: &dyn Kv, earlier: &KeyValueView) -> Result<bool> {
@@ -16,55 +31,127 @@ pub(super) async fn has_counted_further(store: &dyn Kv, earlier: &KeyValueView) 
     Ok(present.is_some_and(|pair| pair.value.is_empty() && pair.version >= earlier.version))
 }
 
-/// The highest state that a backup's counter has had since the backup. `None` if that state is compacted.
-pub(super) async fn last_state(
+/// The version to which a backup's counter must be raised. `given` is `--last-user-id`.
+pub(super) async fn last_id(
     store: &dyn Kv,
     saved: &KeyValueView,
-) -> Result<Option<KeyValueView>> {
-    let present = store.range(request::get(saved.key.clone())).await?;
-    let head = present.header.unwrap_or_default().revision;
+    backup_revision: i64,
+    given: Option<i64>,
+) -> Result<i64> {
+    let (key, saved_id) = (shown(&saved.key), saved.version);
+    let trace = Trace::read(store, saved, backup_revision).await;
+    let trace = trace.context("cannot read the history of the store")?;
 
-    let mut highest = None;
-    let mut lowest_version = saved.version;
-    let mut consider = |state: KeyValueView| {
-        if state.key == saved.key && state.version >= lowest_version {
-            lowest_version = state.version;
-            highest = Some(state);
+    if let Some(given) = given {
+        ensure!(
+            given - saved_id <= GIVEN_IDS_MAX,
+            "--last-user-id may be at most {GIVEN_IDS_MAX} above the last id in the backup, which is \
+             {saved_id}"
+        );
+        ensure!(
+            given >= saved_id || trace.last_id.is_some(),
+            "--last-user-id is below the last id in the backup, which is {saved_id} in {key}"
+        );
+        return Ok(given.max(trace.last_id.unwrap_or_default()));
+    }
+
+    match (trace.last_id, trace.compacted_revisions) {
+        (Some(last_id), _) => Ok(last_id),
+        (None, Some(skipped @ ..=SKIPPED_IDS_MAX)) => {
+            let highest = saved_id + skipped;
+            print_to_stderr(format_args!(
+                "the history of {key} is compacted, so the ids up to {highest} are skipped: users who \
+                 have signed up after the backup may have had them"
+            ));
+            Ok(highest)
         }
-    };
+        (None, _) => bail!(
+            "nothing was changed, because the store does not know the last id in {key}. In the backup it \
+             is {saved_id}, but new users must not get the ids, and with them the orders, of users who \
+             have signed up since. Add --last-user-id with a number that no id has exceeded; a \
+             number that is too high only leaves a gap"
+        ),
+    }
+}
 
-    // A binary search finds the first deletion, so that the history before it need not be read.
-    let mut low = saved.mod_revision;
-    let mut high = head;
-    while low <= high {
-        let middle = low.midpoint(high);
-        match read(store, saved, middle).await {
-            Ok(state) => {
-                let created_at = state.as_ref().map(|state| state.create_revision);
-                if created_at == Some(saved.create_revision) {
+/// What the store's history says about a counter since a backup.
+#[derive(Default)]
+struct Trace {
+    /// The highest version, if the history has it.
+    last_id: Option<i64>,
+    /// How many revisions since the backup are compacted, if any are. Each has given out at most one id.
+    compacted_revisions: Option<i64>,
+}
+
+impl Trace {
+    async fn read(store: &dyn Kv, saved: &KeyValueView, backup_revision: i64) -> Result<Self> {
+        let present = store.range(request::get(saved.key.clone())).await?;
+        let head = present.header.unwrap_or_default().revision;
+
+        let mut trace = Self::default();
+        if let Some(pair) = present.kvs.first() {
+            trace.add(saved, &pair.view());
+        }
+
+        let deleted_at = trace
+            .find_deletion(store, saved, backup_revision, head)
+            .await?;
+
+        // After that deletion, the counter may have been recovered, used, and deleted again.
+        if deleted_at < head {
+            let add_event = |event: &Event| {
+                if let Some(pair) = event.kv() {
+                    trace.add(saved, &pair.view());
+                }
+            };
+            history::replay(store, deleted_at + 1..=head, add_event).await?;
+        }
+        Ok(trace)
+    }
+
+    /// The first revision that is not compacted and lacks the backup's counter; above `head` if there is
+    /// none. It is a binary search, so that the history before that revision need not be read.
+    async fn find_deletion(
+        &mut self,
+        store: &dyn Kv,
+        saved: &KeyValueView,
+        backup_revision: i64,
+        head: i64,
+    ) -> Result<i64> {
+        let (mut low, mut high) = (backup_revision, head);
+        while low <= high {
+            let middle = low.midpoint(high);
+            match read(store, saved, middle).await {
+                Ok(Some(state)) => {
+                    self.add(saved, &state);
+                    if state.create_revision == saved.create_revision {
+                        low = middle + 1;
+                    } else {
+                        high = middle - 1;
+                    }
+                }
+                Ok(None) => high = middle - 1,
+                Err(error) if error.is_compacted() => {
                     low = middle + 1;
-                } else {
-                    high = middle - 1;
+                    self.compacted_revisions = Some(low - backup_revision);
                 }
-                if let Some(state) = state {
-                    consider(state);
-                }
+                Err(error) => return Err(error.into()),
             }
-            Err(error) if error.is_compacted() => low = middle + 1,
-            Err(error) => return Err(error.into()),
         }
+        Ok(low)
     }
 
-    // After that deletion, the counter may have been recovered, used, and deleted again.
-    if low < head {
-        let consider_event = |event: &Event| {
-            if let Some(pair) = event.kv() {
-                consider(pair.view());
-            }
-        };
-        history::replay(store, low + 1..=head, consider_event).await?;
+    /// A counter that was created again counts only once it is open, because a recovery may have been
+    /// interrupted while it raised the counter.
+    fn add(&mut self, saved: &KeyValueView, state: &KeyValueView) {
+        let is_original = state.create_revision == saved.create_revision;
+        if state.key == saved.key
+            && state.version >= saved.version
+            && (is_original || state.value.is_empty())
+        {
+            self.last_id = self.last_id.max(Some(state.version));
+        }
     }
-    Ok(highest)
 }
 
 /// Writes the counter until it has its earlier version. A store has no other way to set a version. Only the

@@ -13,13 +13,14 @@ use catena_terminal::print;
 use super::{
     changes::{Action, BATCH_KEYS_MAX, Change, kind_of, show_and_apply, shown},
     command::Recovery,
+    counter,
 };
 
 type Keys = BTreeMap<Vec<u8>, KeyValue>;
 
 pub(super) async fn recover(recovery: &Recovery<'_>, snapshot: &Path, prefix: &str) -> Result<()> {
     let options = recovery.options;
-    let saved = snapshot::keys(snapshot, prefix.as_bytes())?;
+    let mut saved = snapshot::keys(snapshot, prefix.as_bytes())?;
     ensure!(
         !saved.is_empty(),
         "the backup has no key with the prefix {prefix:?}"
@@ -35,8 +36,34 @@ pub(super) async fn recover(recovery: &Recovery<'_>, snapshot: &Path, prefix: &s
         .await
         .context("cannot read the store")?;
 
+    update_counters(&store, &mut saved, snapshot, options.last_user_id).await?;
     let changes = compare(&saved, &present, options.delete);
     show_and_apply(recovery, Arc::new(store), changes).await
+}
+
+/// Adds the ids that were given out after the backup to its counters.
+async fn update_counters(
+    store: &dyn Kv,
+    saved: &mut Keys,
+    snapshot: &Path,
+    last_user_id: Option<i64>,
+) -> Result<()> {
+    let is_counter = |key: &[u8]| kind_of(key) == Kind::Counter;
+    if !saved.keys().any(|key| is_counter(key)) {
+        ensure!(
+            last_user_id.is_none(),
+            "--last-user-id has no effect, because the backup has no key `last-id` of users with this prefix"
+        );
+        return Ok(());
+    }
+
+    let (revision, _key_count) = snapshot::verify(snapshot)?;
+    for (_, pair) in saved.iter_mut().filter(|(key, _)| is_counter(key)) {
+        let mut state = pair.view();
+        state.version = counter::last_id(store, &state, revision, last_user_id).await?;
+        *pair = state.encode();
+    }
+    Ok(())
 }
 
 async fn read(store: &dyn Kv, prefix: &str) -> Result<Keys> {

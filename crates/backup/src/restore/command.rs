@@ -11,11 +11,11 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::module::{Module, Values};
-use catena_key_roots::Root;
+use catena_key_roots::{Key, Kind, Root};
 use catena_member_cli::{
     config::ServerSettings,
     rebuild::{create_with_owner_of_parent, unused_path},
-    snapshot::{self, Recovery, lock_member},
+    snapshot::{self, KeyRules, Recovery, lock_member},
 };
 use catena_terminal::{print, print_to_stderr};
 use catena_util::private;
@@ -40,6 +40,11 @@ use crate::{
 /// The collector's keys that name the old machines, below its namespace. Its list of expected services stays, so that a service
 /// that nobody starts again raises an alert.
 const OF_MACHINES: [&str; 3] = ["backups/", "collectors/", "alerts/incidents"];
+
+/// How many ids of users each attempt skips. Users who have signed up after the backup may still have
+/// orders, or data of a team's own services, in databases that are not restored. The number is small
+/// because `recover` needs one write for each id.
+const SKIPPED_USER_IDS: i64 = 10_000;
 
 const ACCESS_RETURNS: &str = "warning: access that was ended after this backup returns, such as deleted \
     accounts and users, old passwords and revoked tokens: end it again. If the machines have kept their \
@@ -127,11 +132,11 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
         .context("nothing was restored")?;
 
     let _file_locks = lock_all(&files)?;
-    let staged = stage_files(&plan, &backup, &configured)?;
+    let staged = stage_files(&plan, &backup, &configured, options.attempt)?;
     if let Some(member) = member {
         let token = token(&manifest);
         let recovery = Recovery::new(member, &token, manifest.revision, options.attempt)?;
-        restore_member(recovery, first, work.path(), member_lock).await?;
+        restore_member(recovery, options.attempt, first, work.path(), member_lock).await?;
     }
     replace_files(&plan, &staged)?;
 
@@ -155,6 +160,7 @@ fn resolved_databases(machine: &Machine<'_>) -> io::Result<Vec<Configured>> {
 /// `work` has the unpacked backup.
 pub(super) async fn restore_member(
     recovery: Recovery,
+    attempt: u16,
     data_dir: &Path,
     work: &Path,
     lock: Option<File>,
@@ -162,10 +168,14 @@ pub(super) async fn restore_member(
     let id = recovery.cluster_id();
     let data_dir = data_dir.display();
 
+    let rules = KeyRules {
+        is_discarded,
+        is_counter: |key| Key::of(key).kind == Kind::Counter,
+        skipped_ids: skipped_user_ids(attempt),
+    };
+
     print_to_stderr("restoring the member");
-    let old = recovery
-        .run(&work.join(STORE_FILE), is_discarded, lock)
-        .await;
+    let old = recovery.run(&work.join(STORE_FILE), rules, lock).await;
     let old = old.with_context(|| format!("cannot restore the member in {data_dir}"))?;
     print(&format!(
         "restored the member in {data_dir}; the cluster's id is {id:x}, which must be the same on \
@@ -200,6 +210,10 @@ fn is_discarded(key: &[u8], has_lease: bool) -> bool {
         .is_some_and(|(_namespace, name)| OF_MACHINES.iter().any(|start| name.starts_with(start)));
 
     is_of_process || is_of_machine
+}
+
+fn skipped_user_ids(attempt: u16) -> i64 {
+    SKIPPED_USER_IDS * i64::from(attempt)
 }
 
 fn print_old(path: &Path) {
@@ -238,6 +252,7 @@ fn stage_files(
     plan: &Plan,
     backup: &Backup<'_>,
     configured: &[Configured],
+    attempt: u16,
 ) -> Result<Vec<TempDir>> {
     let mut staged = Vec::new();
     for (path, name) in &plan.restored {
@@ -255,6 +270,7 @@ fn stage_files(
         let dir = create_parent(path)?;
         sqlite::mark_as_restored(&unpacked, backup.namespace, replacing)?;
         sqlite::reset_progress(&unpacked, backup.namespace, &users)?;
+        sqlite::skip_user_ids(&unpacked, skipped_user_ids(attempt))?;
         let work = work_folder(&dir)?;
         let copied = copy_for_owner(&unpacked, &work.path().join(name), &dir);
         copied.with_context(|| format!("cannot write to {}", dir.display()))?;

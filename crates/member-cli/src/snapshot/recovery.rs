@@ -20,7 +20,7 @@ use catena_runtime::{Disk, Runtime, SystemDisk};
 use catena_store::bbolt::{DigestCheck, Reader};
 use rustix::process::geteuid;
 
-use super::{Discard, filter, open_file, restore::new_member};
+use super::{KeyRules, filter, open_file, restore::new_member};
 use crate::{
     config::ServerSettings,
     rebuild::{LOCK, create_with_owner_of_parent, move_log_aside, move_member_aside},
@@ -142,7 +142,7 @@ impl Recovery {
     pub async fn run(
         self,
         snapshot: &Path,
-        discard: Discard,
+        rules: KeyRules,
         lock: Option<File>,
     ) -> Result<Vec<PathBuf>> {
         let (dir, log_dir) = (&self.data_dir, self.target.wal_dir.clone());
@@ -161,7 +161,7 @@ impl Recovery {
                  every user of this machine can read it",
             );
         }
-        filter::write(source, discard, disables_auth, &filtered)?;
+        filter::write(source, rules, disables_auth, &filtered)?;
 
         let mut old = Vec::new();
         if let Some(log_dir) = &log_dir {
