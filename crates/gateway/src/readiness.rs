@@ -7,7 +7,7 @@ use catena_app::{
     App, Discovery, ServiceName, StartError,
     module::{Context, Offer},
 };
-use catena_registry::channel::Channel;
+use catena_registry::{Instance, Status, channel::Channel};
 use tokio_util::sync::CancellationToken;
 
 use crate::NAME;
@@ -66,10 +66,7 @@ async fn pass_discovery_check(
     has_routes: CancellationToken,
 ) {
     let has_instance = async {
-        while users
-            .as_ref()
-            .is_none_or(|users| users.instances().is_empty())
-        {
+        while !users.as_ref().is_some_and(has_started_instance) {
             tokio::time::sleep(DISCOVERY_INTERVAL).await;
         }
     };
@@ -78,7 +75,7 @@ async fn pass_discovery_check(
         loop {
             for service in &routed {
                 let found = app.registry().instances(service).await;
-                if found.is_ok_and(|found| !found.instances.is_empty()) {
+                if found.is_ok_and(|found| found.instances.iter().any(|it| has_started(it))) {
                     return;
                 }
             }
@@ -92,4 +89,14 @@ async fn pass_discovery_check(
         () = has_routes.cancelled() => {}
     }
     app.health().set(DISCOVERY_CHECK, Ok(()));
+}
+
+fn has_started_instance(channel: &Channel) -> bool {
+    let slots = channel.instances();
+    slots.iter().any(|slot| has_started(&slot.instance))
+}
+
+/// An instance is listed before it takes calls, while it waits for the store to confirm its database.
+fn has_started(instance: &Instance) -> bool {
+    instance.status != Status::Starting
 }
