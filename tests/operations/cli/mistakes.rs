@@ -183,6 +183,9 @@ fn backups_outlast_a_compaction_and_their_secret_can_be_replaced() {
     let secret = run("etcdctl get /backup/v1/default/key --print-value-only");
     wait_for_download_status(&address, secret.trim(), 404);
     let mistake = revision(&run("etcdctl del /backup/ --prefix -w json"));
+    wait_until("the deletion is reported", || {
+        run("etcdctl get /observe/v1/ --prefix").contains(&format!("/deletions/{mistake}/"))
+    });
     run("ctl auth replace-secrets");
     run(&format!("backup recover --undo {mistake} --apply"));
     wait_for_download_status(&address, secret.trim(), 403);

@@ -25,6 +25,7 @@ async fn ctl_svc_lists_watches_and_overrides_instances(f: &Fixture<'_>) -> Resul
     let user = Service::start("user", &endpoints, dir.path(), &["--user-id=one"]).await?;
     user.wait_ready().await?;
     gateway.wait_ready().await?;
+    gateway.wait_for_users().await?;
     create_user(&gateway.address).await?;
     get_user(&gateway.address).await?;
 

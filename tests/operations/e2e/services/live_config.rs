@@ -34,6 +34,8 @@ async fn limits_and_log_level_change_under_load(f: &Fixture<'_>) -> Result<()> {
     for service in [&user, &one, &two] {
         service.wait_ready().await?;
     }
+    one.wait_for_users().await?;
+    two.wait_for_users().await?;
     create_user(&one.address).await?;
     let load = Load::start(&[&one, &two]);
     load.wait_for_progress().await?;
@@ -107,6 +109,8 @@ async fn gray_rule_changes_timeouts_on_selected_instances(f: &Fixture<'_>) -> Re
         service.wait_ready().await?;
     }
 
+    one.wait_for_users().await?;
+    two.wait_for_users().await?;
     create_user(&one.address).await?;
     operator.put("gateway", "[gateway]\nrequest-timeout = '5s'\n")?;
     operator
@@ -213,6 +217,8 @@ async fn routes_are_applied_and_listed(f: &Fixture<'_>) -> Result<()> {
     for service in [&user, &one, &two] {
         service.wait_ready().await?;
     }
+    one.wait_for_users().await?;
+    two.wait_for_users().await?;
     create_user(&one.address).await?;
     let route = format!(
         "[[gateway.routes]]\npath = '/people/{{id}}'\nurl = 'http://{}'\nrewrite = '/user/{{id}}'\n",

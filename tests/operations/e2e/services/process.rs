@@ -75,6 +75,15 @@ impl Service {
     pub(crate) async fn wait_ready(&self) -> Result<()> {
         wait_ready(&self.address).await
     }
+
+    /// Waits until this gateway has learned that the user service is up.
+    pub(super) async fn wait_for_users(&self) -> Result<()> {
+        wait_until("the gateway lists the users", STEP_TIMEOUT, async || {
+            let answer = timeout(STEP_TIMEOUT / 4, http_get(&self.address, "/users")).await;
+            (answer.ok()?.ok()?.status == 200).then_some(())
+        })
+        .await
+    }
 }
 
 /// Waits until all readiness checks of a process pass.

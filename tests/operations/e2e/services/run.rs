@@ -24,6 +24,7 @@ async fn gateway_discovers_user_services(f: &Fixture<'_>) -> Result<()> {
     let first = Service::start("user", &endpoints, dir.path(), &["--user-id=first"]).await?;
     first.wait_ready().await?;
     gateway.wait_ready().await?;
+    gateway.wait_for_users().await?;
     create_user(&gateway.address).await?;
     get_user(&gateway.address).await?;
 
@@ -125,6 +126,7 @@ async fn services_wait_for_an_unreachable_store(f: &mut Fixture<'_>) -> Result<(
         service.running.wait_for_output(&line).await?;
         service.wait_ready().await?;
     }
+    gateway.wait_for_users().await?;
     create_user(&gateway.address).await?;
     get_user(&gateway.address).await?;
 
