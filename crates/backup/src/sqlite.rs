@@ -158,12 +158,17 @@ pub(crate) fn reset_progress(path: &Path, namespace: &str, services: &[String]) 
     Ok(connection.execute_batch(reset)?)
 }
 
-/// Raises the id of the next user, if this is a database of the user service.
+/// Raises the id of the next user in a database of the user service.
 pub(crate) fn skip_user_ids(path: &Path, count: i64) -> Result<()> {
     let connection = Connection::open(path)?;
-    if connection.table_exists(None, "sqlite_sequence")? {
-        let raise = "UPDATE sqlite_sequence SET seq = seq + ? WHERE name = 'users'";
-        connection.execute(raise, [count])?;
+    if !connection.table_exists(None, "users")? {
+        return Ok(());
+    }
+
+    let raise = "UPDATE sqlite_sequence SET seq = seq + ? WHERE name = 'users'";
+    // SQLite creates the row with the first user.
+    if connection.execute(raise, [count])? == 0 {
+        connection.execute("INSERT INTO sqlite_sequence VALUES ('users', ?)", [count])?;
     }
     Ok(())
 }

@@ -128,4 +128,4 @@ pub use signal::Listener;
 pub use sql::{Column, FromRow, Json, Session, StatementTrace};
 pub use sql::{ColumnType, Row, ShardedTable, Tables, Transaction, Value};
 #[doc(hidden)]
-pub use store::StoreDatabase;
+pub use store::{StoreDatabase, counter_marker};

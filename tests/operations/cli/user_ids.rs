@@ -79,6 +79,12 @@ fn recovered_counter_is_never_below_an_id_that_was_given_out() {
     };
 
     take_id();
+    let service = "run user --user-database store: --user-listen 127.0.0.1:0";
+    let _service = RunningProgram::start(&mut command(&member, dir.path(), service));
+    wait_until("the user service has marked the counter", || {
+        run("etcdctl lease list").contains("\n75736572")
+    });
+
     run("etcdctl snapshot save monday.db");
     let mut rng = SmallRng::seed_from_u64(1);
     for round in 0..12 {
@@ -123,6 +129,12 @@ fn recovery_into_another_store_needs_the_last_id() {
     succeed(&mut command(&old, dir.path(), save));
 
     let run = |line: &str| succeed(&mut command(&new, dir.path(), line));
+    // The new store's revisions overtake those of the backup.
+    for _ in 0..5 {
+        run("etcdctl put other 1");
+    }
+    run("etcdctl compact 6");
+
     let recover = "backup recover monday.db --apply --prefix";
     for (arguments, cause) in [
         ("/", "Add --last-user-id"),

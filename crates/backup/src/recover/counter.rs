@@ -6,11 +6,17 @@
 //! |---|---|
 //! | has the counter's last state | that state |
 //! | is compacted | the backup's version, plus one for each revision that is missing |
-//! | lacks too many revisions, or is that of another store | `--last-user-id`, which is then required |
+//! | lacks too many revisions, or has never had the counter | `--last-user-id`, which is then required |
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_api::{Event, KeyValueView};
-use catena_client::{Kv, pb::RangeRequest, request};
+use catena_client::{
+    Kv,
+    pb::{LeaseTimeToLiveRequest, RangeRequest},
+    request,
+};
+use catena_data::counter_marker;
+use catena_key_roots::Key;
 use catena_terminal::print_to_stderr;
 use catena_util::task::try_join_all;
 
@@ -55,7 +61,7 @@ pub(super) async fn last_id(
         return Ok(given.max(trace.last_id.unwrap_or_default()));
     }
 
-    match (trace.last_id, trace.compacted_revisions) {
+    match (trace.last_id, trace.missing_ids_max) {
         (Some(last_id), _) => Ok(last_id),
         (None, Some(skipped @ ..=SKIPPED_IDS_MAX)) => {
             let highest = saved_id + skipped;
@@ -68,8 +74,8 @@ pub(super) async fn last_id(
         (None, _) => bail!(
             "nothing was changed, because the store does not know the last id in {key}. In the backup it \
              is {saved_id}, but new users must not get the ids, and with them the orders, of users who \
-             have signed up since. Add --last-user-id with a number that no id has exceeded; a \
-             number that is too high only leaves a gap"
+             have signed up since. Add --last-user-id with a number that no id has exceeded. \
+             Mind that each restore has skipped ids; a number that is too high only leaves a gap"
         ),
     }
 }
@@ -79,8 +85,8 @@ pub(super) async fn last_id(
 struct Trace {
     /// The highest version, if the history has it.
     last_id: Option<i64>,
-    /// How many revisions since the backup are compacted, if any are. Each has given out at most one id.
-    compacted_revisions: Option<i64>,
+    /// The most ids that compacted revisions can have given out since the backup: one each.
+    missing_ids_max: Option<i64>,
 }
 
 impl Trace {
@@ -105,6 +111,11 @@ impl Trace {
                 }
             };
             history::replay(store, deleted_at + 1..=head, add_event).await?;
+        }
+
+        // The revisions of another store say nothing about the backup's ids.
+        if !saved.value.is_empty() || !has_had_counter(store, saved).await? {
+            trace.missing_ids_max = None;
         }
         Ok(trace)
     }
@@ -133,7 +144,7 @@ impl Trace {
                 Ok(None) => high = middle - 1,
                 Err(error) if error.is_compacted() => {
                     low = middle + 1;
-                    self.compacted_revisions = Some(low - backup_revision);
+                    self.missing_ids_max = Some(low - backup_revision);
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -141,17 +152,26 @@ impl Trace {
         Ok(low)
     }
 
-    /// A counter that was created again counts only once it is open, because a recovery may have been
-    /// interrupted while it raised the counter.
+    /// A counter counts only once it has been open, because a recovery may have been interrupted while
+    /// it raised the counter.
     fn add(&mut self, saved: &KeyValueView, state: &KeyValueView) {
-        let is_original = state.create_revision == saved.create_revision;
+        let was_open = state.create_revision == saved.create_revision && saved.value.is_empty();
         if state.key == saved.key
             && state.version >= saved.version
-            && (is_original || state.value.is_empty())
+            && (was_open || state.value.is_empty())
         {
             self.last_id = self.last_id.max(Some(state.version));
         }
     }
+}
+
+/// The user service leaves a lease as a marker, which outlasts the deletion of all keys.
+async fn has_had_counter(store: &dyn Kv, counter: &KeyValueView) -> Result<bool> {
+    let request = LeaseTimeToLiveRequest {
+        id: counter_marker(Key::of(&counter.key).namespace),
+        keys: false,
+    };
+    Ok(store.lease_time_to_live(request).await?.ttl >= 0)
 }
 
 /// Writes the counter until it has its earlier version. A store has no other way to set a version. Only the

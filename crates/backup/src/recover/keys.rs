@@ -61,6 +61,7 @@ async fn update_counters(
     for (_, pair) in saved.iter_mut().filter(|(key, _)| is_counter(key)) {
         let mut state = pair.view();
         state.version = counter::last_id(store, &state, revision, last_user_id).await?;
+        state.value.clear();
         *pair = state.encode();
     }
     Ok(())

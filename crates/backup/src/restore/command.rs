@@ -18,7 +18,7 @@ use catena_member_cli::{
     snapshot::{self, KeyRules, Recovery, lock_member},
 };
 use catena_terminal::{print, print_to_stderr};
-use catena_util::private;
+use catena_util::{now_ms, private};
 use rustix::{
     fs::{FlockOperation, fcntl_lock},
     process::geteuid,
@@ -45,6 +45,10 @@ const OF_MACHINES: [&str; 3] = ["backups/", "collectors/", "alerts/incidents"];
 /// orders, or data of a team's own services, in databases that are not restored. The number is small
 /// because `recover` needs one write for each id.
 const SKIPPED_USER_IDS: i64 = 10_000;
+
+/// SQLite can skip any number of ids at no cost. It also skips one for each such time since the backup, so
+/// that a repeated restore of only the databases, which has no attempts, begins at a higher id.
+const MS_PER_SKIPPED_USER_ID: i64 = 100;
 
 const ACCESS_RETURNS: &str = "warning: access that was ended after this backup returns, such as deleted \
     accounts and users, old passwords and revoked tokens: end it again. If the machines have kept their \
@@ -195,10 +199,11 @@ fn resolve(path: &Path) -> PathBuf {
     }
 }
 
-/// Tells this backup from all others, so the restored cluster has an id of its own.
+/// Tells this backup from all others, so the restored cluster has an id of its own. The suffix keeps out
+/// members that 0.6.0 has restored: they have not skipped ids, so their data differs.
 pub(super) fn token(manifest: &Manifest) -> String {
     let store = manifest.files.first().map_or("", |file| &file.sha256);
-    format!("{store}-{}", manifest.created_ms)
+    format!("{store}-{}-skipped-ids", manifest.created_ms)
 }
 
 fn is_discarded(key: &[u8], has_lease: bool) -> bool {
@@ -270,7 +275,11 @@ fn stage_files(
         let dir = create_parent(path)?;
         sqlite::mark_as_restored(&unpacked, backup.namespace, replacing)?;
         sqlite::reset_progress(&unpacked, backup.namespace, &users)?;
-        sqlite::skip_user_ids(&unpacked, skipped_user_ids(attempt))?;
+        if users.iter().any(|service| service == "user") {
+            let age_ms = now_ms().saturating_sub(backup.manifest.created_ms).max(0);
+            let count = skipped_user_ids(attempt) + age_ms / MS_PER_SKIPPED_USER_ID;
+            sqlite::skip_user_ids(&unpacked, count)?;
+        }
         let work = work_folder(&dir)?;
         let copied = copy_for_owner(&unpacked, &work.path().join(name), &dir);
         copied.with_context(|| format!("cannot write to {}", dir.display()))?;

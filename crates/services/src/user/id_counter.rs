@@ -24,13 +24,10 @@ use catena_client::{
     },
     request::{self, Operation},
 };
-use catena_data::{StoreDatabase, murmur2};
+use catena_data::{StoreDatabase, counter_marker};
 use catena_middleware::error::{Error, Result, reasons};
 
 use super::USER_ALREADY_EXISTS;
-
-/// The upper half of a marker's id: "user" in ASCII.
-const MARKER_PREFIX: i64 = 0x7573_6572 << 32;
 
 /// A hundred years, so the marker needs no renewals.
 const MARKER_TTL_SECS: i64 = 100 * 365 * 24 * 60 * 60;
@@ -146,7 +143,7 @@ fn counter_key(store: &StoreDatabase) -> String {
 }
 
 fn marker(store: &StoreDatabase) -> i64 {
-    MARKER_PREFIX | i64::from(murmur2(store.namespace().as_bytes()))
+    counter_marker(store.namespace())
 }
 
 fn refusal(store: &StoreDatabase) -> Error {
