@@ -6,6 +6,9 @@ pub const DATABASES: &str = "/databases/v1/";
 /// The last word in the value of a counter whose next id must follow a gap.
 pub const GAP: &str = "gap";
 
+/// The id of the lease that shows that a store has lost data at some time: "lostdata" in ASCII.
+pub const DATA_LOSS_LEASE: i64 = 0x6c6f_7374_6461_7461;
+
 /// The key with the last id that a user has got.
 pub fn counter_key(namespace: &str) -> String {
     format!("/users/v1/{namespace}/last-id")

@@ -4,8 +4,13 @@
 //! the member adds the word `gap` to each counter of users' ids, which makes the user service skip a
 //! random number of ids. It does so before it accepts the first put of a client.
 //!
-//! The change goes through Raft, because all members must have the same data. A store without users
-//! stays as it is. A member that starts late can cause a second gap, which is harmless.
+//! The user service may also have started only after the state that the member now has. So the member
+//! grants a lease without keys, which tells that service to begin any new counter with a gap. A key would
+//! change the revision and the contents of a store that only other programs use. For their sake, the list of
+//! leases omits this one.
+//!
+//! Both changes go through Raft, because all members must have the same data. A member that starts late can
+//! cause a second gap, which is harmless.
 
 use std::{
     collections::BTreeSet,
@@ -23,12 +28,13 @@ use catena_api::{
 use catena_client::request::{self, Operation};
 use catena_key_roots::user_ids;
 use catena_raft::data_loss;
-use catena_store::{Request, Response};
+use catena_store::{Error as StoreError, Request, Response};
 use tonic::Status;
 
 use crate::{
     error::to_status,
     server::{Server, StartStage},
+    v3rpc::lease::TTL_SECS_MAX,
 };
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -57,9 +63,10 @@ impl Server {
         self.is_data_loss_unhandled.load(Ordering::Relaxed)
     }
 
-    /// Asks for a gap in each counter. Several requests may do this at the same time.
+    /// Asks for a gap in each present and future counter. Several requests may do this at the same time.
     pub(crate) async fn handle_data_loss(&self) -> Result<(), Status> {
         self.ensure_linearizable().await?;
+        self.grant_data_loss_lease().await?;
 
         let databases = self.read_local(&request::get_prefix(user_ids::DATABASES))?;
         let counters = databases
@@ -75,6 +82,17 @@ impl Server {
             tracing::warn!(%error, "cannot delete member/data-loss in the data directory");
         }
         Ok(())
+    }
+
+    async fn grant_data_loss_lease(&self) -> Result<(), Status> {
+        let grant = pb::LeaseGrantRequest {
+            id: user_ids::DATA_LOSS_LEASE,
+            ttl: TTL_SECS_MAX,
+        };
+        match self.propose(Request::LeaseGrant(grant)).await?.result {
+            Ok(_) | Err(StoreError::LeaseExists) => Ok(()),
+            Err(error) => Err(to_status(error)),
+        }
     }
 
     async fn ask_for_gap(&self, key: String) -> Result<(), Status> {

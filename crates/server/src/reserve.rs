@@ -13,13 +13,10 @@ use catena_raft::ProposeError;
 use catena_store::{Command, Identity, Outcome, Request};
 use catena_util::task::join_all;
 
-use crate::server::Server;
+use crate::{server::Server, v3rpc::lease::TTL_SECS_MAX};
 
 /// How far the data may exceed the quota.
 const RESERVE_BYTES: u64 = 64 << 20;
-
-/// The longest TTL, which the leases of revocations have in a full store.
-const REVOCATION_TTL_SECS: i64 = 9_000_000_000;
 
 fn is_revocation(key: &[u8]) -> bool {
     auth_folder(key) == Some(b"revoked")
@@ -36,7 +33,8 @@ fn auth_folder(key: &[u8]) -> Option<&[u8]> {
 fn is_covered(request: &Request) -> bool {
     match request {
         Request::Put(put) => is_revocation(&put.key) || put.key.starts_with(b"/certificates/v1/"),
-        Request::LeaseGrant(grant) => grant.ttl == REVOCATION_TTL_SECS,
+        // The leases of revocations have this TTL in a full store, and so does the lease of a data loss.
+        Request::LeaseGrant(grant) => grant.ttl == TTL_SECS_MAX,
         Request::Txn(txn) => {
             txn.failure.is_empty()
                 && (only_revokes(&txn.success) || only_asks_for_gap(&txn.success))

@@ -292,6 +292,41 @@ fn new_sqlite_file_in_a_restored_store_begins_after_a_gap() {
     assert!(wait_for_new_user(&gateway) > GAP_MIN);
 }
 
+/// Y10. Nothing in the snapshot shows that the store will have users, and its revision is not raised.
+#[test]
+fn snapshot_from_before_the_first_start_of_the_service_leaves_a_gap() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
+
+    let mut ids = GivenIds::default();
+    let mut add_first_user = |database: &str| {
+        let gateway = format!("127.0.0.1:{}", free_port());
+        let line = format!(
+            "run gateway user --gateway-listen {gateway} --user-listen 127.0.0.1:0 --user-database {database}"
+        );
+        let _services = RunningProgram::start(&mut command(&member, dir.path(), &line));
+        ids.add_user(&gateway)
+    };
+
+    let mut running = member.start(&[]);
+    run("etcdctl snapshot save monday.db");
+    assert_eq!(add_first_user("store:"), 1);
+
+    for database in ["store:", "sqlite:users.db"] {
+        drop(running);
+        fs::remove_dir_all(&member.data_dir).unwrap();
+        run("restore monday.db --data-dir a");
+
+        // The service starts much later, after the member has done its part.
+        running = member.start(&[]);
+        run("etcdctl put a b");
+        drop(running);
+        running = member.start(&[]);
+        assert!(add_first_user(database) > GAP_MIN, "{database}");
+    }
+}
+
 /// Y10. etcd's own way to restore. Neither the member nor the services remember the later users.
 #[test]
 fn restore_of_a_snapshot_leaves_a_gap() {
@@ -485,6 +520,7 @@ fn restore_writes_nothing_to_a_store_without_users() {
 
     let _member = member.start(&[]);
     assert_eq!(revision(&run("etcdctl put a c -w json")), saved + 1);
+    assert_eq!(run("etcdctl lease list").trim(), "found 0 leases");
 }
 
 /// All ids that users have got.

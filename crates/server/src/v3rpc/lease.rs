@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The longest allowed TTL, in seconds.
-const TTL_SECS_MAX: i64 = 9_000_000_000;
+pub(crate) const TTL_SECS_MAX: i64 = 9_000_000_000;
 
 /// Maximum number of renewals of a stream that are handled together.
 const RENEWAL_BATCH_MAX: usize = 256;

@@ -17,6 +17,7 @@
 //! - The store's revision shows a restore since the counter's last change.
 //! - The counter asks for a gap. A member writes that after any other restore, and after
 //!   `--force-new-cluster`. An operator can write it too.
+//! - The counter is absent, and a member has granted the [`DATA_LOSS_LEASE`] after one of these events.
 //! - The counter is below an id that this process has given out, or that a user has. That happens after a
 //!   restore of an etcd, a mistaken put, or a put by release 0.6.0, which drops the offset.
 
@@ -38,6 +39,7 @@ use catena_data::{
     StoreDatabase, murmur2,
     user_ids::{self, Counter},
 };
+use catena_key_roots::user_ids::DATA_LOSS_LEASE;
 use catena_middleware::error::{Error, Result, reasons};
 use parking_lot::Mutex;
 
@@ -139,6 +141,10 @@ async fn value_after_gap(
     let was_restored = user_ids::is_from_before_restore(found.mod_revision, revision);
     let has_gone_back = counter.last_id() < own_counter.last_id();
     let mut has_lost_ids = counter.needs_gap || was_restored || has_gone_back;
+
+    if !has_lost_ids && found.version == 0 {
+        has_lost_ids = store.has_lease(DATA_LOSS_LEASE).await?;
+    }
 
     // The users are read only after a start, or after somebody has replaced the counter.
     let is_known = written.version > 0
