@@ -127,7 +127,7 @@ pub use shards::{BUCKET_MOVING, Bucket, Shards};
 pub use shards::{Coverage, ShardGuard};
 pub use signal::Listener;
 #[doc(hidden)]
-pub use sql::{Column, FromRow, Json, Session, StatementTrace};
+pub use sql::{Column, FromRow, Incarnation, Insertion, Json, Session, StatementTrace};
 pub use sql::{ColumnType, Row, ShardedTable, Tables, Transaction, Value};
 #[doc(hidden)]
 pub use store::StoreDatabase;

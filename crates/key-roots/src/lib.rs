@@ -158,7 +158,7 @@ pub const ROOTS: [Root; 31] = [
         .written_by(&["chat"])
         .routine(),
     root("/users/v1/", Kind::Data)
-        .with(&[("last-id", Kind::Counter)])
+        .with(&[("last-id", Kind::Counter), ("last-id/", Kind::State)])
         .written_by(&["user"]),
     // The first caller of the order service creates the secret, and that can be the console.
     root("/order-chain/v1/", Kind::Data)

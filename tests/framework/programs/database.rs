@@ -17,7 +17,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tempfile::TempDir;
-use tokio::net::TcpStream;
+use tokio::{net::TcpStream, time::sleep};
 
 use super::{
     MissingProgram,
@@ -59,6 +59,7 @@ pub enum DatabaseKind {
 pub struct DatabaseServer {
     kind: DatabaseKind,
     child: Child,
+    command: Command,
     /// The administrator's client. Its last argument, the statement, is missing.
     client: Command,
     port: u16,
@@ -87,26 +88,46 @@ impl DatabaseServer {
         };
         server.args(flags);
 
-        let log = dir.path().join("log");
-        let output = File::create(&log)?;
+        let output = File::create(dir.path().join("log"))?;
         server.stdin(Stdio::null()).stdout(output.try_clone()?);
 
         let server = Self {
             kind,
             child: server.stderr(output).spawn()?,
+            command: server,
             client,
             port,
             databases: AtomicU32::new(0),
             dir,
         };
-
-        wait_until("the database answers", STARTUP_TIMEOUT, async || {
-            TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.ok()?;
-            server.execute("SELECT 1").ok()
-        })
-        .await
-        .with_context(|| fs::read_to_string(log).unwrap_or_default())?;
+        server.wait_for_start().await?;
         Ok(server)
+    }
+
+    /// Stops the server in order, and starts it again with the same files.
+    pub async fn restart(&mut self) -> Result<()> {
+        // After SIGTERM, PostgreSQL would wait for its clients.
+        let signal = match self.kind {
+            DatabaseKind::Postgres => Signal::INT,
+            DatabaseKind::MySql | DatabaseKind::MariaDb => Signal::TERM,
+        };
+        kill_process(Pid::from_child(&self.child), signal)?;
+        while self.child.try_wait()?.is_none() {
+            sleep(Duration::from_millis(50)).await;
+        }
+
+        self.child = self.command.spawn()?;
+        self.wait_for_start().await
+    }
+
+    async fn wait_for_start(&self) -> Result<()> {
+        let answered = wait_until("the database answers", STARTUP_TIMEOUT, async || {
+            let address = (Ipv4Addr::LOCALHOST, self.port);
+            TcpStream::connect(address).await.ok()?;
+            self.execute("SELECT 1").ok().map(drop)
+        });
+        let log = || fs::read_to_string(self.path("log")).unwrap_or_default();
+        answered.await.with_context(log)
     }
 
     /// Creates an empty database, and a user of the same name who may use only this database.

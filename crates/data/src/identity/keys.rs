@@ -105,6 +105,11 @@ impl DatabaseKeys {
         }
     }
 
+    /// Whether an instance serves the database, or did so until it crashed a few seconds ago.
+    pub async fn is_claimed(&self) -> Result<bool> {
+        Ok(!self.read().await?.claims.is_empty())
+    }
+
     /// Whether an operator has replaced the database with this token by the present one.
     pub async fn has_replaced(&self, token: &str) -> Result<bool> {
         let remembered = self.read().await?.remembered;

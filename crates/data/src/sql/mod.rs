@@ -2,6 +2,7 @@
 
 mod dialect;
 mod from_row;
+mod incarnation;
 mod journal;
 mod row;
 mod session;
@@ -13,9 +14,10 @@ mod value;
 
 pub(crate) use dialect::{Dialect, bytes_as_hex, mysql_time_limit};
 pub use from_row::{Column, FromRow, Json};
+pub use incarnation::Incarnation;
 pub(crate) use journal::Journal;
 pub use row::Row;
-pub use session::Session;
+pub use session::{Insertion, Session};
 pub(crate) use statement::{Mode, Outcome, Statement};
 pub use tables::{ColumnType, ShardedTable, Tables};
 pub use trace::StatementTrace;

@@ -9,7 +9,7 @@ use catena_middleware::{
 use futures_util::{FutureExt, future::BoxFuture};
 
 use super::{
-    Dialect, Row, Value,
+    Dialect, Incarnation, Row, Value,
     statement::{Mode, Outcome, Statement, wait},
 };
 use crate::{
@@ -20,9 +20,20 @@ use crate::{
 /// A connection for one request. Unlike [`Database::query`], it records no spans and does not check
 /// the database's identity.
 pub struct Session<'a> {
-    database: &'a Database,
+    pub(super) database: &'a Database,
     guard: ConnectionGuard,
     deadline: Instant,
+}
+
+/// The result of [`Session::insert_above`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Insertion {
+    /// The row is committed with this id.
+    Committed(i64),
+    /// The row is rolled back, because its id is not above the floor, or is taken.
+    OldId,
+    /// The row is rolled back, because the table may have been restored.
+    NewIncarnation,
 }
 
 impl Database {
@@ -69,14 +80,14 @@ impl Session<'_> {
             .integer(0)
     }
 
-    /// Like [`insert`](Self::insert), but rolls the row back and returns `None` unless its id is
-    /// above `floor` and free.
+    /// Like [`insert`](Self::insert), but commits the row only if its id is above `floor`, and if `table` has
+    /// one of the `known` incarnations. An empty list accepts any incarnation.
     pub async fn insert_above(
         mut self,
-        sql: &str,
-        values: Vec<Value>,
+        (sql, values): (&str, Vec<Value>),
         floor: i64,
-    ) -> Result<Option<i64>> {
+        (table, known): (&str, &[Incarnation]),
+    ) -> Result<Insertion> {
         self.begin().await?;
         if self.database.dialect() == Dialect::Postgres {
             // A sequence with `CACHE` has given this connection numbers that other connections have passed.
@@ -87,20 +98,26 @@ impl Session<'_> {
             Ok(id) => id,
             // PostgreSQL's sequence stays behind rows that are loaded with their ids.
             Err(error) if is_duplicate_id(&error) => {
-                return self.end("ROLLBACK").await.map(|()| None);
+                return self.end("ROLLBACK").await.map(|()| Insertion::OldId);
             }
             Err(error) => return Err(self.abort(error).await),
         };
 
         // Galera reports a conflict at the commit as a deadlock, and a repeated insert would get another id.
         self.guard.journal.give_up();
-        if id > floor {
-            self.end("COMMIT").await?;
-            Ok(Some(id))
+
+        // The insert has locked the table, so no restore comes between this check and the commit.
+        let present = self.incarnation(table).await?;
+        let is_known = known.is_empty() || present.is_none_or(|present| known.contains(&present));
+        let (end, insertion) = if !is_known {
+            ("ROLLBACK", Insertion::NewIncarnation)
+        } else if id <= floor {
+            ("ROLLBACK", Insertion::OldId)
         } else {
-            self.end("ROLLBACK").await?;
-            Ok(None)
-        }
+            ("COMMIT", Insertion::Committed(id))
+        };
+        self.end(end).await?;
+        Ok(insertion)
     }
 
     /// Runs an `UPDATE`, and returns these columns of its rows. MySQL has no `RETURNING`, so it runs

@@ -8,28 +8,25 @@
 //! |---|---|
 //! | has a valid mark, or has never had one | gets an id above the mark |
 //! | asks for a gap, or was restored since the last sign-up | first raises the mark by a random gap |
-//! | has lost the mark before this instance has read it, as the marker of `id_counter.rs` shows | does the same |
+//! | has lost the mark before this instance has read it | does the same |
 //! | has an invalid mark | is refused |
 //! | fails | gets an id above all that this instance has seen; the mark is raised when the store returns |
 //!
+//! So the mark can lack ids: those that another instance has given out while the store was failing, and those
+//! of release 0.6.0. Only the database has them, until it is restored. The store therefore also lists the
+//! [`Incarnation`]s of the table. In a new one, nobody signs up before it has skipped the [`UNRECORDED_IDS`].
+//!
 //! A failing store refuses a sign-up only if this instance cannot rely on what it has seen: it has not read
-//! the mark yet, a gap is due, or the database has failed too and may now be a replica that lags.
+//! the mark yet, a gap is due, or the table has a new incarnation.
 
 use std::{fmt, mem, pin::pin, sync::Arc, time::Duration};
 
-use catena_api::KeyValueView;
-use catena_client::{
-    Kv,
-    pb::{LeaseTimeToLiveRequest, TxnRequest},
-    request::{self, Operation},
-    slow_store::grant_once,
-};
+use catena_client::Kv;
 use catena_data::{
-    Access, Admission, DB_NOT_WRITABLE, DB_UNAVAILABLE, Database, IdentityGuard,
+    Access, Admission, DB_UNAVAILABLE, Database, DatabaseKeys, IdentityGuard, Incarnation,
     user_ids::{self, Counter},
     values,
 };
-use catena_key_roots::user_ids::counter_key;
 use catena_middleware::{
     deadline,
     error::{Error, Result},
@@ -39,9 +36,15 @@ use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use super::{
-    id_counter::{MARKER_TTL_SECS, marker, parse},
+    NAME,
+    id_counter::parse,
+    mark_keys::{MarkKeys, Reading, Update},
     queries,
 };
+
+/// How many ids above the mark a database skips when it may have gone back: more than the sign-ups during
+/// an outage of the store.
+pub(super) const UNRECORDED_IDS: i64 = 1_000_000;
 
 /// The longest wait of a sign-up for the store, to read the mark or to raise it. It covers an election.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -49,10 +52,12 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two attempts to reach a store that fails.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
+/// The longest wait for the store when the instance stops. If it is exceeded, the database may skip ids later.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
+
 pub(super) struct HighWaterMark {
-    kv: Arc<dyn Kv>,
-    key: String,
-    marker: i64,
+    keys: MarkKeys,
+    claims: DatabaseKeys,
     database: Database,
     admission: Admission,
     state: Mutex<State>,
@@ -60,16 +65,18 @@ pub(super) struct HighWaterMark {
 
 impl fmt::Debug for HighWaterMark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.key)
+        f.write_str(&self.keys.counter_key)
     }
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct State {
     /// The highest id that this instance has seen in the database.
     highest_id: i64,
     /// The mark at the last read. `None` if a sign-up must not go on without the store.
     mark: Option<i64>,
+    /// The last list that the store had, or else the first incarnation that this instance has seen.
+    incarnations: Vec<Incarnation>,
     /// Whether this instance has read or written the key. It can then replace a deleted key without a gap.
     has_seen_key: bool,
     /// Whether this instance has granted the marker.
@@ -78,14 +85,6 @@ struct State {
     is_store_failing: bool,
     /// Whether the present failure was logged.
     has_warned: bool,
-}
-
-/// The key `last-id`, as it was read.
-struct Reading {
-    /// Has only default values if the key is absent.
-    pair: KeyValueView,
-    /// `None` if the key is invalid, or if the next id must follow a gap.
-    counter: Option<Counter>,
 }
 
 impl HighWaterMark {
@@ -97,9 +96,8 @@ impl HighWaterMark {
         identity: &IdentityGuard,
     ) -> Option<Self> {
         (database.store().is_none() && identity.token().is_some()).then(|| Self {
-            kv,
-            key: counter_key(namespace),
-            marker: marker(namespace),
+            keys: MarkKeys::new(kv.clone(), namespace),
+            claims: DatabaseKeys::new(kv, namespace, NAME),
             database: database.clone(),
             admission: identity.admission(),
             state: Mutex::default(),
@@ -114,7 +112,7 @@ impl HighWaterMark {
 
     /// The id that a new user's id must exceed. It must be read before the insert.
     pub(super) async fn floor(&self) -> Result<i64> {
-        let last = *self.state.lock();
+        let last = self.state.lock().clone();
         let mut mark = last.mark;
         if !self.admission.is_confirmed() {
             // The process may have no store at all.
@@ -135,6 +133,81 @@ impl HighWaterMark {
         Ok(mark.max(last.highest_id))
     }
 
+    /// The incarnations in which a user may sign up. Empty if there is nothing to compare with.
+    pub(super) fn known_incarnations(&self) -> Vec<Incarnation> {
+        if self.admission.is_confirmed() {
+            self.state.lock().incarnations.clone()
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Adds the table's incarnation to the store's list, after skipping ids if it follows another one.
+    /// Fails if the store does.
+    pub(super) async fn record_incarnation(&self) -> Result<()> {
+        // Ends unless somebody else writes the keys between the read and the write.
+        loop {
+            let (highest_id, Some(present)) = self.read_database().await? else {
+                return Ok(());
+            };
+            let reading = self.read().await.map_err(store_is_needed)?;
+            if reading.incarnations.contains(&present) {
+                return Ok(());
+            }
+
+            // An invalid mark cannot tell where to continue.
+            parse(&reading.pair)?;
+
+            let mut update = Update::default();
+            let mut incarnations = self.known_incarnations();
+            if !incarnations.contains(&present) {
+                // A gap that is due skips far more ids.
+                if !incarnations.is_empty()
+                    && let Some(counter) = reading.counter
+                {
+                    update.counter = self.skip_unrecorded_ids(counter, highest_id).await?;
+                }
+                incarnations.insert(0, present);
+            }
+            update.incarnations = Some(incarnations.clone());
+
+            let has_skipped = update.counter.is_some();
+            if self
+                .write(&reading, update)
+                .await
+                .map_err(store_is_needed)?
+            {
+                self.state.lock().incarnations = incarnations;
+                if has_skipped {
+                    tracing::info!("the database was restarted or restored, so it has skipped ids");
+                }
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the counter's new value. Instances that do this at the same time skip the same ids.
+    async fn skip_unrecorded_ids(
+        &self,
+        counter: Counter,
+        highest_id: i64,
+    ) -> Result<Option<String>> {
+        let id = counter.last_id().max(highest_id) + UNRECORDED_IDS;
+        match user_ids::continue_above(&self.database, id).await {
+            Ok(()) => Ok(Some(counter.value_for(id))),
+            // Release 0.6.0 has not needed the privilege, and a mere restart must not stop sign-ups.
+            Err(error) if error.code() == 500 => {
+                tracing::warn!(
+                    error = error.causes(),
+                    "the database was restarted or restored, and refuses to skip the ids that the store \
+                     may lack: in PostgreSQL, grant UPDATE on the sequence of users.id"
+                );
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     /// Raises the mark to the id of a new user, unless the store fails.
     pub(super) async fn record(&self, id: i64) {
         self.note(id);
@@ -148,18 +221,27 @@ impl HighWaterMark {
     pub(super) async fn catch_up(&self) {
         // The ids of a database that is refused mean nothing.
         while self.admission.admit().await.is_ok() {
-            if let Err(error) = self.read_database().await {
-                self.note_failure(&error);
-            }
+            // The health check reports a database that fails.
+            let present = self
+                .read_database()
+                .await
+                .ok()
+                .and_then(|(_, present)| present);
 
             let updated = self.wait_for(self.update_store()).await;
             let had_warned = mem::replace(&mut self.state.lock().has_warned, updated.is_err());
-            let Err(error) = updated else {
-                return;
+            let error = match updated {
+                Ok(listed) => {
+                    if present.is_some_and(|present| !listed.contains(&present)) {
+                        let _repeated_next_time = self.record_incarnation().await;
+                    }
+                    return;
+                }
+                Err(error) => error,
             };
             if !had_warned {
                 tracing::warn!(
-                    key = self.key,
+                    key = self.keys.counter_key,
                     %error,
                     "cannot record the ids of new users in the store, so a restore of their database could go unnoticed"
                 );
@@ -171,18 +253,40 @@ impl HighWaterMark {
         }
     }
 
-    /// A database that has failed may return in an earlier state, which lacks users of other instances.
-    pub(super) fn note_failure(&self, error: &Error) {
-        if error.is(&DB_UNAVAILABLE) || error.is(&DB_NOT_WRITABLE) || error.code() == 500 {
-            self.state.lock().mark = None;
+    /// The last instance records all ids, and empties the list of incarnations. The database can then restart
+    /// without skipping ids. This instance must have released its claim.
+    pub(super) async fn finish(&self) {
+        if self.admission.is_confirmed() && !self.state.lock().is_store_failing {
+            let _same_as_a_crash = timeout(FINISH_TIMEOUT, self.forget_incarnations()).await;
         }
     }
 
+    async fn forget_incarnations(&self) -> Result<()> {
+        if self.claims.is_claimed().await.map_err(store_is_needed)? {
+            return Ok(());
+        }
+        let (highest_id, present) = self.read_database().await?;
+        self.raise_to(highest_id).await.map_err(store_is_needed)?;
+        let reading = self.read().await.map_err(store_is_needed)?;
+
+        // An incarnation that is not listed has yet to skip ids.
+        if present.is_some_and(|present| reading.incarnations.contains(&present)) {
+            let update = Update {
+                counter: None,
+                incarnations: Some(Vec::new()),
+            };
+            self.write(&reading, update)
+                .await
+                .map_err(store_is_needed)?;
+        }
+        Ok(())
+    }
+
     /// Lets an update finish even on a slow store, and tells sign-ups whether to wait for that store.
-    async fn wait_for(
+    async fn wait_for<T>(
         &self,
-        update: impl Future<Output = catena_client::Result<()>>,
-    ) -> catena_client::Result<()> {
+        update: impl Future<Output = catena_client::Result<T>>,
+    ) -> catena_client::Result<T> {
         let mut update = pin!(update);
         let updated = match timeout(STORE_TIMEOUT, &mut update).await {
             Ok(updated) => updated,
@@ -195,16 +299,17 @@ impl HighWaterMark {
         updated
     }
 
-    async fn update_store(&self) -> catena_client::Result<()> {
+    /// Returns the incarnations that the store lists.
+    async fn update_store(&self) -> catena_client::Result<Vec<Incarnation>> {
         let highest_id = self.state.lock().highest_id;
-        self.raise_to(highest_id).await?;
+        let listed = self.raise_to(highest_id).await?.incarnations;
 
-        let state = *self.state.lock();
+        let state = self.state.lock().clone();
         if state.has_seen_key && !state.is_marked {
-            grant_once(&*self.kv, self.marker, MARKER_TTL_SECS).await?;
+            self.keys.grant_marker().await?;
             self.state.lock().is_marked = true;
         }
-        Ok(())
+        Ok(listed)
     }
 
     /// Reads the mark, and leaves a gap first if one is due. Fails if the store does.
@@ -217,46 +322,56 @@ impl HighWaterMark {
             }
 
             let counter = parse(&reading.pair)?;
+            let (highest_id, _) = self.read_database().await?;
             let start = Counter {
-                offset: counter.offset.max(self.read_database().await?),
+                offset: counter.offset.max(highest_id),
                 ..counter
             };
-            let written = self.replace(&reading, start.value_after_gap()).await;
-            if written.map_err(store_is_needed)? {
+            let update = Update::of_counter(start.value_after_gap());
+            if self
+                .write(&reading, update)
+                .await
+                .map_err(store_is_needed)?
+            {
                 tracing::info!("users may have been lost, so new ids follow a gap");
             }
         }
     }
 
-    async fn raise_to(&self, id: i64) -> catena_client::Result<()> {
+    /// Returns the keys as they were before the write, if one was needed.
+    async fn raise_to(&self, id: i64) -> catena_client::Result<Reading> {
         loop {
             let reading = self.read().await?;
             let Some(counter) = reading.counter else {
                 // A write would hide that a gap is due.
-                return Ok(());
+                return Ok(reading);
             };
             if counter.last_id() >= id {
-                return Ok(());
+                return Ok(reading);
             }
 
             // One write covers the users of all requests that are waiting.
             let highest_id = self.state.lock().highest_id;
-            if self
-                .replace(&reading, counter.value_for(highest_id))
-                .await?
-            {
-                return Ok(());
+            let update = Update::of_counter(counter.value_for(highest_id));
+            if self.write(&reading, update).await? {
+                return Ok(reading);
             }
         }
     }
 
-    /// Returns the highest id that this instance has seen.
-    async fn read_database(&self) -> Result<i64> {
+    /// Returns the highest id that this instance has seen, and the present incarnation.
+    async fn read_database(&self) -> Result<(i64, Option<Incarnation>)> {
         let mut session = self.database.acquire(Access::Read).await?;
         for row in session.query(queries::HIGHEST_ID, values![]).await? {
             self.note(row.integer(0)?);
         }
-        Ok(self.state.lock().highest_id)
+        let present = session.incarnation(queries::TABLE).await?;
+
+        let mut state = self.state.lock();
+        if state.incarnations.is_empty() {
+            state.incarnations.extend(present);
+        }
+        Ok((state.highest_id, present))
     }
 
     fn note(&self, id: i64) {
@@ -265,54 +380,32 @@ impl HighWaterMark {
     }
 
     async fn read(&self) -> catena_client::Result<Reading> {
-        let reading = match self.read_key().await {
+        let has_seen_key = self.state.lock().has_seen_key;
+        let reading = match self.keys.read(has_seen_key).await {
             // Release 0.6.0 has not needed this right for an SQL database. The next write logs a warning.
-            Err(error) if error.code() == Code::PermissionDenied => Reading {
-                pair: KeyValueView::default(),
-                counter: Some(Counter::default()),
-            },
+            Err(error) if error.code() == Code::PermissionDenied => {
+                self.state.lock().incarnations.clear();
+                Reading {
+                    counter: Some(Counter::default()),
+                    ..Reading::default()
+                }
+            }
             reading => reading?,
         };
 
         let mut state = self.state.lock();
         state.mark = reading.counter.map(Counter::last_id);
         state.has_seen_key |= reading.pair.version > 0;
+        if !reading.incarnations.is_empty() {
+            state.incarnations.clone_from(&reading.incarnations);
+        }
         Ok(reading)
     }
 
-    async fn read_key(&self) -> catena_client::Result<Reading> {
-        let found = self.kv.range(request::get(self.key.clone())).await?;
-        let revision = found.header.unwrap_or_default().revision;
-        let pair = found.kvs.first().map(|pair| pair.view());
-        let pair = pair.unwrap_or_default();
-
-        let is_unknown = pair.version == 0 && !self.state.lock().has_seen_key;
-        let was_deleted = is_unknown && self.has_marker().await?;
-        let was_restored = user_ids::is_from_before_restore(pair.mod_revision, revision);
-
-        let counter = Counter::parse(&pair.value, pair.version);
-        let counter = counter.filter(|counter| !counter.needs_gap && !was_deleted && !was_restored);
-        Ok(Reading { pair, counter })
-    }
-
-    async fn has_marker(&self) -> catena_client::Result<bool> {
-        let request = LeaseTimeToLiveRequest {
-            id: self.marker,
-            keys: false,
-        };
-        Ok(self.kv.lease_time_to_live(request).await?.ttl >= 0)
-    }
-
-    /// Returns `false`, and does nothing, if the key has changed since it was read.
-    async fn replace(&self, reading: &Reading, value: String) -> catena_client::Result<bool> {
-        let is_unchanged = request::modified_at(self.key.clone(), reading.pair.mod_revision);
-        let txn = TxnRequest {
-            compare: vec![is_unchanged],
-            success: vec![request::put(self.key.clone(), value).op()],
-            failure: Vec::new(),
-        };
-        let is_written = self.kv.txn(txn).await?.succeeded;
-        self.state.lock().has_seen_key |= is_written;
+    async fn write(&self, reading: &Reading, update: Update) -> catena_client::Result<bool> {
+        let has_counter = update.counter.is_some();
+        let is_written = self.keys.write(reading, update).await?;
+        self.state.lock().has_seen_key |= is_written && has_counter;
         Ok(is_written)
     }
 }

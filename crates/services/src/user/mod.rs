@@ -2,7 +2,7 @@
 //!
 //! - [`UserStore`]: users in a database, and the rules for them;
 //! - `sql_table.rs` and `kv_table.rs`: the users in an SQL database, and in the replicated store;
-//! - `high_water_mark.rs` and `id_counter.rs`: keep their ids unique after a loss of data;
+//! - `high_water_mark.rs`, `mark_keys.rs` and `id_counter.rs`: keep their ids unique after a loss of data;
 //! - `grpc.rs`: `catena.user.v1.Users` and `example.UserService`, which call the store;
 //! - [`UserService`]: both as a service of `catena-app`, with a check of the database;
 //! - [`LocalUsers`]: both for callers in the same process.
@@ -17,6 +17,7 @@ mod id_counter;
 mod kv_keys;
 mod kv_table;
 mod local;
+mod mark_keys;
 mod module;
 mod queries;
 mod server;

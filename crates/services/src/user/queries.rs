@@ -1,5 +1,7 @@
 //! The SQL statements. Queries for users return the fields of a [`User`](super::User), in their order.
 
+pub(super) const TABLE: &str = "users";
+
 pub(super) const GET: &str = "SELECT id, name, email, age FROM users WHERE id = ?";
 
 pub(super) const LIST: &str =

@@ -58,7 +58,7 @@ pub struct UserService {
     tracer: Tracer,
     identity: Option<IdentityGuard>,
     _database_check: AbortOnDropHandle<()>,
-    _id_protection: AbortOnDropHandle<()>,
+    id_protection: AbortOnDropHandle<()>,
 }
 
 impl UserService {
@@ -120,7 +120,7 @@ impl UserService {
             tracer: Tracer::default(),
             identity,
             _database_check: AbortOnDropHandle::new(database_check),
-            _id_protection: AbortOnDropHandle::new(id_protection),
+            id_protection: AbortOnDropHandle::new(id_protection),
         }
     }
 
@@ -145,8 +145,13 @@ impl UserService {
 
     /// Closes the database, after the last request.
     pub async fn close(self) {
+        drop(self.id_protection);
+        let has_served = self.store.admission().check().is_ok();
         if let Some(identity) = self.identity {
             identity.release().await;
+        }
+        if has_served && let Some(mark) = self.store.mark() {
+            mark.finish().await;
         }
         self.store.database().close().await;
     }

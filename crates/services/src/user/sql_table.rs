@@ -1,14 +1,14 @@
 //! [`SqlTable`]: users in SQLite, MySQL, MariaDB or PostgreSQL.
 
 use catena_data::{
-    Access, DB_UNAVAILABLE, Database, FromRow, OpenError, Tables, Value, is_duplicate, user_ids,
-    values,
+    Access, DB_UNAVAILABLE, Database, FromRow, Insertion, OpenError, Tables, Value, is_duplicate,
+    user_ids, values,
 };
 use catena_middleware::error::{Error, Result};
 
 use super::{
     USER_ALREADY_EXISTS, User,
-    high_water_mark::HighWaterMark,
+    high_water_mark::{HighWaterMark, UNRECORDED_IDS},
     queries,
     table::{Changes, ValidatedUser, email_key},
 };
@@ -24,9 +24,8 @@ pub(super) const TABLES: Tables = Tables::per_dialect(
     ],
 );
 
-/// How many ids above the high-water mark a database skips when it has gone back. The mark can lack
-/// users who have signed up during an outage of the store, if all instances have stopped before its end.
-const UNRECORDED_IDS: i64 = 1_000_000;
+/// A restored database can refuse an insert for its old id and for its new incarnation.
+const INSERT_ATTEMPTS_MAX: usize = 4;
 
 /// The table `users` of a database.
 pub(super) struct SqlTable<'a> {
@@ -68,26 +67,27 @@ impl SqlTable<'_> {
     }
 
     async fn insert_above_mark(&self, values: Vec<Value>, mark: &HighWaterMark) -> Result<i64> {
-        let floor = mark.floor().await?;
-        let insert = async |values: Vec<Value>| {
+        let mut floor = 0;
+        for _ in 0..INSERT_ATTEMPTS_MAX {
+            floor = mark.floor().await?;
+            let known = mark.known_incarnations();
             let session = self.database.acquire(Access::Write).await?;
-            session.insert_above(queries::CREATE, values, floor).await
-        };
-
-        let inserted = insert(values.clone()).await;
-        let mut id = inserted.inspect_err(|error| mark.note_failure(error))?;
-        if id.is_none() {
-            self.skip_ids(floor).await?;
-            id = insert(values).await?;
+            let insert = (queries::CREATE, values.clone());
+            match session
+                .insert_above(insert, floor, (queries::TABLE, &known))
+                .await?
+            {
+                Insertion::Committed(id) => {
+                    mark.record(id).await;
+                    return Ok(id);
+                }
+                Insertion::OldId => self.skip_ids(floor).await?,
+                Insertion::NewIncarnation => mark.record_incarnation().await?,
+            }
         }
-
-        let id = id.ok_or_else(|| {
-            Error::of(&DB_UNAVAILABLE).with_message(format!(
-                "the database repeats the ids of users: raise the sequence of users.id above {floor}"
-            ))
-        })?;
-        mark.record(id).await;
-        Ok(id)
+        Err(Error::of(&DB_UNAVAILABLE).with_message(format!(
+            "the database repeats the ids of users: raise the sequence of users.id above {floor}"
+        )))
     }
 
     async fn skip_ids(&self, last_id: i64) -> Result<()> {

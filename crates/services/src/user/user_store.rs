@@ -120,10 +120,14 @@ impl UserStore {
         self
     }
 
+    pub(super) fn mark(&self) -> Option<&HighWaterMark> {
+        self.mark.as_deref()
+    }
+
     fn sql_table(&self) -> SqlTable<'_> {
         SqlTable {
             database: &self.database,
-            mark: self.mark.as_deref(),
+            mark: self.mark(),
         }
     }
 

@@ -15,7 +15,7 @@ use crate::{
         Options, TestGateway, Transport,
         http_client::{Client, Version},
     },
-    users::{api, database_identity, high_water_mark},
+    users::{api, database_identity, high_water_mark, incarnations},
 };
 
 /// Time limit for the service to recover, on a busy machine.
@@ -118,6 +118,36 @@ async fn mariadb_stores_users_and_respects_deadlines() -> Result<()> {
 #[tokio::test]
 async fn mysql_stores_users_and_respects_deadlines() -> Result<()> {
     check_mysql_family(DatabaseKind::MySql).await
+}
+
+/// Y10.
+#[tokio::test]
+async fn restore_of_postgres_repeats_no_unrecorded_id() -> Result<()> {
+    check_unrecorded_ids(DatabaseKind::Postgres).await
+}
+
+/// Y10.
+#[tokio::test]
+async fn restore_of_mariadb_repeats_no_unrecorded_id() -> Result<()> {
+    check_unrecorded_ids(DatabaseKind::MariaDb).await
+}
+
+/// Y10.
+#[tokio::test]
+async fn restore_of_mysql_repeats_no_unrecorded_id() -> Result<()> {
+    check_unrecorded_ids(DatabaseKind::MySql).await
+}
+
+async fn check_unrecorded_ids(kind: DatabaseKind) -> Result<()> {
+    let Some((mut server, url)) = start(kind).await? else {
+        return Ok(());
+    };
+    incarnations::check_dumps_during_outages(&url).await;
+    incarnations::check_restarts(&mut server).await;
+    if kind == DatabaseKind::Postgres {
+        incarnations::check_role_that_cannot_skip_ids(&mut server).await;
+    }
+    Ok(())
 }
 
 async fn check_mysql_family(kind: DatabaseKind) -> Result<()> {

@@ -49,13 +49,13 @@ async fn restore(url: &str, last_id: i64) {
     execute(url, &reset).await;
 }
 
-async fn execute(url: &str, statement: &str) {
+pub(super) async fn execute(url: &str, statement: &str) {
     let database = Database::open_unchanged(url).await.unwrap();
     database.execute(statement, values![]).await.unwrap();
     database.close().await;
 }
 
-async fn open(kv: &Arc<dyn Kv>, url: &str) -> UserInstance {
+pub(super) async fn open(kv: &Arc<dyn Kv>, url: &str) -> UserInstance {
     let instance = UserInstance::open(kv, url).await;
     wait_for_service(&instance).await;
     instance
@@ -203,16 +203,6 @@ async fn sign_ups_go_on_without_the_store_and_are_recorded_later() {
     restore(&url, 2).await;
     let id = instance.create("").await.unwrap().id;
     assert!(id > 4, "{id}");
-
-    // After a failure of the database too, the instance cannot tell which users other instances have had.
-    execute(&url, "ALTER TABLE users RENAME TO away").await;
-    assert_eq!(
-        instance.create("").await.unwrap_err().code(),
-        Code::Internal
-    );
-    execute(&url, "ALTER TABLE away RENAME TO users").await;
-    let refusal = instance.create("").await.unwrap_err();
-    assert!(refusal.message().contains("may be an old one"), "{refusal}");
 
     store.members[0].resume().unwrap();
     wait_for_mark(&kv, id).await;

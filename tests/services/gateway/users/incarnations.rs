@@ -1,0 +1,223 @@
+//! A restored SQL database repeats no id, even if the store has never learned of that id.
+
+use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
+
+use catena_app::data::{Database, values};
+use catena_client::{Kv, Remote, request};
+use framework::{Cluster, Setup, Target, programs::DatabaseServer, wait_until};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use tempfile::tempdir;
+use tokio::time::sleep;
+
+use super::{
+    database_identity::sqlite,
+    high_water_mark::{execute, open, wait_for_mark},
+    instance::UserInstance,
+};
+use crate::fixture::{STEP_TIMEOUT, start_store};
+
+const INCARNATIONS: &str = "/users/v1/default/last-id/incarnations";
+
+const SKIPPED_IDS: i64 = 1_000_000;
+
+/// A store that keeps its address when it restarts.
+async fn start_remote_store() -> (Cluster, Arc<dyn Kv>) {
+    let store = Cluster::start(Setup::new(Target::Catena, 1)).await.unwrap();
+    let kv = Remote::builder(&[store.endpoints()]).connect().unwrap();
+    (store, Arc::new(kv))
+}
+
+/// Waits until the store lists an incarnation.
+async fn wait_for_incarnation(kv: &Arc<dyn Kv>) {
+    let is_listed = async || {
+        let found = kv.range(request::get(INCARNATIONS)).await.ok()?;
+        (!found.kvs.first()?.value().is_empty()).then_some(())
+    };
+    wait_until("an incarnation is listed", STEP_TIMEOUT, is_listed)
+        .await
+        .unwrap();
+}
+
+/// Signs up as soon as the store and the database answer again.
+async fn wait_for_new_user(instance: &UserInstance) -> i64 {
+    let created = async || instance.create("").await.ok();
+    let created = wait_until("a user is created", STEP_TIMEOUT, created);
+    created.await.unwrap().id
+}
+
+/// Does what loading a dump does: creates the table again, with one user and the sequence behind it.
+async fn load_dump(url: &str, last_id: i64) {
+    let (create, overriding) = match url.split(':').next().unwrap() {
+        "sqlite" => (
+            include_str!("../../../../crates/services/migrations/user/sqlite/1_users.sql"),
+            "",
+        ),
+        "postgres" => (
+            include_str!("../../../../crates/services/migrations/user/postgres/1_users.sql"),
+            "OVERRIDING SYSTEM VALUE",
+        ),
+        _ => {
+            // MySQL has a table's creation time in whole seconds.
+            sleep(Duration::from_millis(1100)).await;
+            let create =
+                include_str!("../../../../crates/services/migrations/user/mysql/1_users.sql");
+            (create, "")
+        }
+    };
+    let insert = format!(
+        "INSERT INTO users (id, name, email, email_key) {overriding} VALUES ({last_id}, 'a', '', 'a')"
+    );
+
+    let database = Database::open_unchanged(url).await.unwrap();
+    for statement in [
+        "DROP TABLE users",
+        create.trim().trim_end_matches(';'),
+        &insert,
+    ] {
+        database.execute(statement, values![]).await.unwrap();
+    }
+    if url.starts_with("postgres") {
+        let set = format!("SELECT setval('users_id_seq', {last_id})");
+        database.query(&set, values![]).await.unwrap();
+    }
+    database.close().await;
+}
+
+/// Checks outages of the store, in which users sign up and are lost again by a restore of this empty
+/// database. The dump has all ids that the store knows, and the instances may stop before the store returns.
+pub(crate) async fn check_dumps_during_outages(url: &str) {
+    let (mut store, kv) = start_remote_store().await;
+    let mut random = StdRng::seed_from_u64(10);
+    let mut ids = BTreeSet::new();
+    let mut add = |id: i64| assert!(ids.insert(id), "{id} is in {ids:?}");
+    let mut instances = vec![open(&kv, url).await, open(&kv, url).await];
+
+    for do_instances_survive in [true, false] {
+        let mut dumps = Vec::new();
+        for instance in &instances {
+            let id = wait_for_new_user(instance).await;
+            add(id);
+            dumps = vec![id];
+        }
+        wait_for_mark(&kv, dumps[0]).await;
+        wait_for_incarnation(&kv).await;
+
+        store.members[0].kill().unwrap();
+        for _ in 0..random.random_range(1..4) {
+            let id = instances[0].create("").await.unwrap().id;
+            add(id);
+            dumps.push(id);
+        }
+        dumps.pop();
+        if !do_instances_survive {
+            instances.clear();
+        }
+        load_dump(url, *dumps.choose(&mut random).unwrap()).await;
+
+        if let Some(unaware) = instances.get(1) {
+            let refusal = unaware.create("").await.unwrap_err();
+            assert!(refusal.message().contains("may be an old one"), "{refusal}");
+        }
+        store.start_all().await.unwrap();
+        if instances.is_empty() {
+            instances.push(open(&kv, url).await);
+        }
+        for instance in instances.iter().rev() {
+            add(wait_for_new_user(instance).await);
+        }
+    }
+}
+
+/// Checks that a restart of the server, which may have put old files in place, skips ids once. It skips
+/// none if the store has all ids for certain.
+pub(crate) async fn check_restarts(server: &mut DatabaseServer) {
+    let (_store, kv) = start_store().await;
+    let url = server.create_database().unwrap();
+    let [first, second] = [open(&kv, &url).await, open(&kv, &url).await];
+    assert_eq!(first.create("").await.unwrap().id, 1);
+    wait_for_incarnation(&kv).await;
+
+    // The second instance could still give out ids that the store does not get.
+    first.service.close().await;
+    drop(second);
+    server.restart().await.unwrap();
+    let instance = open(&kv, &url).await;
+    let id = instance.create("").await.unwrap().id;
+    assert!((SKIPPED_IDS..2 * SKIPPED_IDS).contains(&id), "{id}");
+
+    wait_until("the claim of the crash expires", STEP_TIMEOUT, async || {
+        let keys = kv.range(request::get_prefix("/databases/")).await.ok()?;
+        let claims = keys.kvs.iter().filter(|pair| pair.view().lease != 0);
+        (claims.count() == 1).then_some(())
+    })
+    .await
+    .unwrap();
+    instance.service.close().await;
+    server.restart().await.unwrap();
+    assert_eq!(open(&kv, &url).await.create("").await.unwrap().id, id + 1);
+}
+
+/// Checks that a restart of PostgreSQL does not stop the sign-ups of a role that has only the privileges
+/// that release 0.6.0 has needed.
+pub(crate) async fn check_role_that_cannot_skip_ids(server: &mut DatabaseServer) {
+    let (_store, kv) = start_store().await;
+    let url = server.create_database().unwrap();
+    let instance = open(&kv, &url).await;
+    execute(
+        &url,
+        "REVOKE ALL ON SEQUENCE users_id_seq FROM CURRENT_USER",
+    )
+    .await;
+    assert_eq!(instance.create("").await.unwrap().id, 1);
+    wait_for_incarnation(&kv).await;
+
+    server.restart().await.unwrap();
+    let id = wait_for_new_user(&instance).await;
+    assert!((2..SKIPPED_IDS).contains(&id), "{id}");
+}
+
+/// Y10.
+#[tokio::test]
+async fn restore_of_sqlite_repeats_no_unrecorded_id() {
+    check_dumps_during_outages(&sqlite(&tempdir().unwrap(), "a")).await;
+}
+
+/// Y10. The file keeps its inode, and has all changes that the store knows of.
+#[tokio::test]
+async fn file_that_is_copied_back_repeats_no_unrecorded_id() {
+    let (mut store, kv) = start_remote_store().await;
+    let directory = tempdir().unwrap();
+    let (file, backup) = (directory.path().join("a"), directory.path().join("backup"));
+    let url = sqlite(&directory, "a");
+    let instance = open(&kv, &url).await;
+    assert_eq!(instance.create("").await.unwrap().id, 1);
+    wait_for_mark(&kv, 1).await;
+    wait_for_incarnation(&kv).await;
+
+    store.members[0].kill().unwrap();
+    execute(&url, &format!("VACUUM INTO '{}'", backup.display())).await;
+    assert_eq!(instance.create("").await.unwrap().id, 2);
+    instance.service.close().await;
+    fs::copy(backup, file).unwrap();
+
+    store.start_all().await.unwrap();
+    let id = wait_for_new_user(&open(&kv, &url).await).await;
+    assert!(id > 2, "{id}");
+}
+
+/// Other services can create their tables in the same file at any time.
+#[tokio::test]
+async fn new_tables_and_restarts_of_the_service_skip_no_ids() {
+    let (_store, kv) = start_store().await;
+    let directory = tempdir().unwrap();
+    let url = sqlite(&directory, "a");
+
+    for id in 1..=3 {
+        let instance = open(&kv, &url).await;
+        wait_for_incarnation(&kv).await;
+        execute(&url, &format!("CREATE TABLE t{id} (a UNIQUE, b)")).await;
+        execute(&url, &format!("CREATE INDEX i{id} ON t{id} (b)")).await;
+        assert_eq!(instance.create("").await.unwrap().id, id);
+        instance.service.close().await;
+    }
+}
