@@ -96,9 +96,9 @@ pub use catena_redis::{Redis, RedisUrl};
 pub use catena_util::{millis, now_ms};
 use connection::Connection;
 use error::database_error;
-#[doc(hidden)]
-pub use error::is_duplicate;
 pub use error::{DB_BUSY, DB_NOT_WRITABLE, DB_POOL_EXHAUSTED, DB_UNAVAILABLE, is_transient};
+#[doc(hidden)]
+pub use error::{is_duplicate, lacks_privilege};
 #[doc(hidden)]
 pub use hash::murmur2;
 #[doc(hidden)]

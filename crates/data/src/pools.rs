@@ -207,15 +207,18 @@ impl Database {
         }
     }
 
-    /// Translates a portable statement, and its parameters if they need it.
-    pub(crate) fn translate(&self, sql: &str, values: &mut [Value]) -> String {
-        let sql = self.dialect().translate(sql);
-        let encodes_bytes = match self.pools() {
+    pub(crate) fn is_sharding_proxy(&self) -> bool {
+        match self.pools() {
             #[cfg(feature = "database-servers")]
             Pools::MySql(_, server) => server.is_sharding_proxy,
             _ => false,
-        };
-        match encodes_bytes {
+        }
+    }
+
+    /// Translates a portable statement, and its parameters if they need it.
+    pub(crate) fn translate(&self, sql: &str, values: &mut [Value]) -> String {
+        let sql = self.dialect().translate(sql);
+        match self.is_sharding_proxy() {
             true => bytes_as_hex(&sql, values),
             false => sql,
         }

@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 use catena_client::{
     Kv, Result, Watcher,
     pb::{
-        Compare, RequestOp, TxnRequest, WatchCreateRequest, compare::CompareResult,
+        Compare, RequestOp, TxnRequest, WatchCreateRequest,
+        compare::{CompareResult, CompareTarget, TargetUnion},
         watch_create_request::FilterType,
     },
     request::{self, Operation},
@@ -105,9 +106,15 @@ impl DatabaseKeys {
         }
     }
 
-    /// Whether an instance serves the database, or did so until it crashed a few seconds ago.
-    pub async fn is_claimed(&self) -> Result<bool> {
-        Ok(!self.read().await?.claims.is_empty())
+    /// The condition that no instance serves the database, or did so until it crashed a few seconds ago.
+    pub fn has_no_claims(&self) -> Compare {
+        let keys = request::get_prefix(self.prefix());
+        Compare {
+            target: CompareTarget::Lease.into(),
+            target_union: Some(TargetUnion::Lease(0)),
+            range_end: keys.range_end,
+            ..request::absent(keys.key)
+        }
     }
 
     /// Whether an operator has replaced the database with this token by the present one.

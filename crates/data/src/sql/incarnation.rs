@@ -9,7 +9,8 @@
 //! | MySQL, MariaDB | its creation time | the server's id and start time, the upper bits of `UUID_SHORT()` |
 //! | SQLite | the number of changes to the schema, other than additions | the file's location, and the creation time of its `-shm` file |
 //!
-//! A restart, a migration and `VACUUM FULL` also begin a new incarnation.
+//! A restart, a migration and `VACUUM FULL` also begin a new incarnation. Deleting the rows and loading only
+//! them again does not.
 
 use std::{fmt, fs, str::FromStr};
 
@@ -22,7 +23,8 @@ const IN_POSTGRES: &str =
     "SELECT CONCAT_WS(' ', pg_relation_filenode(to_regclass(?)), pg_postmaster_start_time())
     WHERE NOT pg_is_in_recovery()";
 
-const IN_MYSQL: &str = "SELECT CAST(CONCAT_WS(' ', create_time, UUID_SHORT() >> 24) AS CHAR)
+const IN_MYSQL: &str = "SELECT CAST(CONCAT_WS(' ', create_time, UUID_SHORT() >> 24) AS CHAR),
+        CAST(@@auto_increment_increment AS SIGNED)
     FROM information_schema.tables
     WHERE table_schema = DATABASE() AND table_name = ? AND CAST(@@read_only AS CHAR) IN ('0', 'OFF')";
 
@@ -31,13 +33,18 @@ const IN_SQLITE: &str =
     "SELECT CAST(schema_version - (SELECT COUNT(sql) FROM sqlite_master) AS TEXT)
     FROM pragma_schema_version";
 
-/// A hash of facts about a table that any restore changes.
+/// A hash of facts about a table that a restore changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Incarnation(u32);
+pub struct Incarnation {
+    hash: u32,
+    /// Whether the server is one of several primaries, as in Galera. Each has its own incarnation then.
+    pub has_peers: bool,
+}
 
 impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:08x}", self.0)
+        let suffix = if self.has_peers { "+" } else { "" };
+        write!(f, "{:08x}{suffix}", self.hash)
     }
 }
 
@@ -45,15 +52,21 @@ impl FromStr for Incarnation {
     type Err = std::num::ParseIntError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        u32::from_str_radix(text, 16).map(Self)
+        Ok(Self {
+            hash: u32::from_str_radix(text.trim_end_matches('+'), 16)?,
+            has_peers: text.ends_with('+'),
+        })
     }
 }
 
 impl Session<'_> {
-    /// The present incarnation of a table. `None` on a replica that is read-only.
+    /// The present incarnation of a table. `None` on a replica that is read-only, and behind
+    /// ShardingSphere-Proxy, which hides the server's catalogue.
     pub async fn incarnation(&mut self, table: &str) -> Result<Option<Incarnation>> {
-        let rows = match self.database.dialect() {
+        let dialect = self.database.dialect();
+        let rows = match dialect {
             Dialect::Postgres => self.query(IN_POSTGRES, values![table]).await?,
+            Dialect::MySql if self.database.is_sharding_proxy() => return Ok(None),
             Dialect::MySql => self.query(IN_MYSQL, values![table]).await?,
             Dialect::Sqlite => self.query(IN_SQLITE, values![]).await?,
         };
@@ -62,12 +75,16 @@ impl Session<'_> {
         };
 
         let facts = row.text(0)? + &file_facts(self.database).unwrap_or_default();
-        Ok(Some(Incarnation(murmur2(facts.as_bytes()))))
+        Ok(Some(Incarnation {
+            hash: murmur2(facts.as_bytes()),
+            // Several primaries take turns with the ids.
+            has_peers: dialect == Dialect::MySql && row.integer(1)? > 1,
+        }))
     }
 }
 
 /// SQLite deletes the `-shm` file when the last connection closes. After a crash, whoever replaces the
-/// database must delete it.
+/// database must delete it. A few file systems have no creation times.
 fn file_facts(database: &Database) -> Option<String> {
     let Pools::Sqlite { writer, .. } = database.pools() else {
         return None;

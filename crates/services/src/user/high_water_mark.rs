@@ -14,16 +14,16 @@
 //!
 //! So the mark can lack ids: those that another instance has given out while the store was failing, and those
 //! of release 0.6.0. Only the database has them, until it is restored. The store therefore also lists the
-//! [`Incarnation`]s of the table. In a new one, nobody signs up before it has skipped the [`UNRECORDED_IDS`].
+//! [`Incarnation`]s of the table. A new incarnation must skip the [`UNRECORDED_IDS`] before anybody signs up.
 //!
 //! A failing store refuses a sign-up only if this instance cannot rely on what it has seen: it has not read
-//! the mark yet, a gap is due, or the table has a new incarnation.
+//! the mark yet, a gap is due, or the store does not list the table's incarnation.
 
 use std::{fmt, mem, pin::pin, sync::Arc, time::Duration};
 
 use catena_client::Kv;
 use catena_data::{
-    Access, Admission, DB_UNAVAILABLE, Database, DatabaseKeys, IdentityGuard, Incarnation,
+    Access, Admission, DB_UNAVAILABLE, Database, IdentityGuard, Incarnation, lacks_privilege,
     user_ids::{self, Counter},
     values,
 };
@@ -36,7 +36,6 @@ use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use super::{
-    NAME,
     id_counter::parse,
     mark_keys::{MarkKeys, Reading, Update},
     queries,
@@ -44,7 +43,7 @@ use super::{
 
 /// How many ids above the mark a database skips when it may have gone back: more than the sign-ups during
 /// an outage of the store.
-pub(super) const UNRECORDED_IDS: i64 = 1_000_000;
+const UNRECORDED_IDS: i64 = 1_000_000;
 
 /// The longest wait of a sign-up for the store, to read the mark or to raise it. It covers an election.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -57,7 +56,6 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct HighWaterMark {
     keys: MarkKeys,
-    claims: DatabaseKeys,
     database: Database,
     admission: Admission,
     state: Mutex<State>,
@@ -75,8 +73,11 @@ struct State {
     highest_id: i64,
     /// The mark at the last read. `None` if a sign-up must not go on without the store.
     mark: Option<i64>,
-    /// The last list that the store had, or else the first incarnation that this instance has seen.
+    /// The last list that the store had, apart from an empty one.
     incarnations: Vec<Incarnation>,
+    /// Whether the store has refused this instance's role. Release 0.6.0 has not needed the right to these
+    /// keys for an SQL database, so sign-ups go on without them, and `catch_up` logs a warning.
+    is_denied: bool,
     /// Whether this instance has read or written the key. It can then replace a deleted key without a gap.
     has_seen_key: bool,
     /// Whether this instance has granted the marker.
@@ -96,8 +97,7 @@ impl HighWaterMark {
         identity: &IdentityGuard,
     ) -> Option<Self> {
         (database.store().is_none() && identity.token().is_some()).then(|| Self {
-            keys: MarkKeys::new(kv.clone(), namespace),
-            claims: DatabaseKeys::new(kv, namespace, NAME),
+            keys: MarkKeys::new(kv, namespace),
             database: database.clone(),
             admission: identity.admission(),
             state: Mutex::default(),
@@ -128,62 +128,83 @@ impl HighWaterMark {
 
         let mark = match mark {
             Some(mark) => mark,
-            None => self.mark_after_gap().await?,
+            None => before_deadline(self.mark_after_gap()).await?,
         };
         Ok(mark.max(last.highest_id))
     }
 
-    /// The incarnations in which a user may sign up. Empty if there is nothing to compare with.
-    pub(super) fn known_incarnations(&self) -> Vec<Incarnation> {
-        if self.admission.is_confirmed() {
-            self.state.lock().incarnations.clone()
-        } else {
-            Vec::new()
+    /// The incarnations in which a user may sign up above this floor. Empty if any will do.
+    pub(super) async fn known_incarnations(&self, floor: i64) -> Result<Vec<Incarnation>> {
+        // The very first user need not wait for a slow store, which has only just accepted the database.
+        if self.uses_incarnations() && floor > 0 && self.state.lock().incarnations.is_empty() {
+            self.wait_for_incarnation().await?;
         }
+        if self.uses_incarnations() {
+            Ok(self.state.lock().incarnations.clone())
+        } else {
+            Ok(Vec::new())
+        }
+    }
+
+    fn uses_incarnations(&self) -> bool {
+        self.admission.is_confirmed() && !self.state.lock().is_denied
+    }
+
+    /// For a sign-up in an incarnation that the store does not list.
+    pub(super) async fn wait_for_incarnation(&self) -> Result<()> {
+        before_deadline(self.record_incarnation()).await
     }
 
     /// Adds the table's incarnation to the store's list, after skipping ids if it follows another one.
     /// Fails if the store does.
-    pub(super) async fn record_incarnation(&self) -> Result<()> {
+    async fn record_incarnation(&self) -> Result<()> {
         // Ends unless somebody else writes the keys between the read and the write.
-        loop {
+        while self.uses_incarnations() {
             let (highest_id, Some(present)) = self.read_database().await? else {
-                return Ok(());
+                break;
             };
             let reading = self.read().await.map_err(store_is_needed)?;
             if reading.incarnations.contains(&present) {
-                return Ok(());
+                break;
             }
-
             // An invalid mark cannot tell where to continue.
             parse(&reading.pair)?;
 
-            let mut update = Update::default();
-            let mut incarnations = self.known_incarnations();
-            if !incarnations.contains(&present) {
+            let mut incarnations = self.state.lock().incarnations.clone();
+            let may_be_restored = !incarnations.is_empty() && !incarnations.contains(&present);
+            let counter = match reading.counter {
+                Some(counter) if may_be_restored => {
+                    self.skip_unrecorded_ids(counter, highest_id).await?
+                }
                 // A gap that is due skips far more ids.
-                if !incarnations.is_empty()
-                    && let Some(counter) = reading.counter
-                {
-                    update.counter = self.skip_unrecorded_ids(counter, highest_id).await?;
-                }
-                incarnations.insert(0, present);
-            }
-            update.incarnations = Some(incarnations.clone());
+                Some(_) | None => None,
+            };
+            let has_skipped = counter.is_some();
 
-            let has_skipped = update.counter.is_some();
-            if self
-                .write(&reading, update)
-                .await
-                .map_err(store_is_needed)?
-            {
-                self.state.lock().incarnations = incarnations;
-                if has_skipped {
-                    tracing::info!("the database was restarted or restored, so it has skipped ids");
+            // A former primary that returns may lag, so it must not stay in the list.
+            incarnations.retain(|other| present.has_peers && other.has_peers && *other != present);
+            incarnations.insert(0, present);
+            let update = Update {
+                counter,
+                incarnations: Some(incarnations.clone()),
+            };
+            match self.write(&reading, update).await {
+                Ok(true) => {
+                    self.state.lock().incarnations = incarnations;
+                    if has_skipped {
+                        tracing::info!(
+                            "the database was restarted or restored, so it has skipped ids"
+                        );
+                    }
+                    break;
                 }
-                return Ok(());
+                Err(error) if error.code() != Code::PermissionDenied => {
+                    return Err(store_is_needed(error));
+                }
+                Ok(false) | Err(_) => {}
             }
         }
+        Ok(())
     }
 
     /// Returns the counter's new value. Instances that do this at the same time skip the same ids.
@@ -196,9 +217,8 @@ impl HighWaterMark {
         match user_ids::continue_above(&self.database, id).await {
             Ok(()) => Ok(Some(counter.value_for(id))),
             // Release 0.6.0 has not needed the privilege, and a mere restart must not stop sign-ups.
-            Err(error) if error.code() == 500 => {
+            Err(error) if lacks_privilege(&error) => {
                 tracing::warn!(
-                    error = error.causes(),
                     "the database was restarted or restored, and refuses to skip the ids that the store \
                      may lack: in PostgreSQL, grant UPDATE on the sequence of users.id"
                 );
@@ -225,8 +245,7 @@ impl HighWaterMark {
             let present = self
                 .read_database()
                 .await
-                .ok()
-                .and_then(|(_, present)| present);
+                .map_or(None, |(_, present)| present);
 
             let updated = self.wait_for(self.update_store()).await;
             let had_warned = mem::replace(&mut self.state.lock().has_warned, updated.is_err());
@@ -253,31 +272,22 @@ impl HighWaterMark {
         }
     }
 
-    /// The last instance records all ids, and empties the list of incarnations. The database can then restart
-    /// without skipping ids. This instance must have released its claim.
+    /// Records all ids. The last instance also empties the list of incarnations, so that the database can
+    /// restart without skipping ids. This instance must have released its claim.
     pub(super) async fn finish(&self) {
-        if self.admission.is_confirmed() && !self.state.lock().is_store_failing {
+        if self.uses_incarnations() && !self.state.lock().is_store_failing {
             let _same_as_a_crash = timeout(FINISH_TIMEOUT, self.forget_incarnations()).await;
         }
     }
 
     async fn forget_incarnations(&self) -> Result<()> {
-        if self.claims.is_claimed().await.map_err(store_is_needed)? {
-            return Ok(());
-        }
         let (highest_id, present) = self.read_database().await?;
-        self.raise_to(highest_id).await.map_err(store_is_needed)?;
-        let reading = self.read().await.map_err(store_is_needed)?;
+        let reading = self.raise_to(highest_id).await.map_err(store_is_needed)?;
 
         // An incarnation that is not listed has yet to skip ids.
         if present.is_some_and(|present| reading.incarnations.contains(&present)) {
-            let update = Update {
-                counter: None,
-                incarnations: Some(Vec::new()),
-            };
-            self.write(&reading, update)
-                .await
-                .map_err(store_is_needed)?;
+            let forgotten = self.keys.forget_incarnations(&reading).await;
+            forgotten.map_err(store_is_needed)?;
         }
         Ok(())
     }
@@ -366,12 +376,7 @@ impl HighWaterMark {
             self.note(row.integer(0)?);
         }
         let present = session.incarnation(queries::TABLE).await?;
-
-        let mut state = self.state.lock();
-        if state.incarnations.is_empty() {
-            state.incarnations.extend(present);
-        }
-        Ok((state.highest_id, present))
+        Ok((self.state.lock().highest_id, present))
     }
 
     fn note(&self, id: i64) {
@@ -382,9 +387,8 @@ impl HighWaterMark {
     async fn read(&self) -> catena_client::Result<Reading> {
         let has_seen_key = self.state.lock().has_seen_key;
         let reading = match self.keys.read(has_seen_key).await {
-            // Release 0.6.0 has not needed this right for an SQL database. The next write logs a warning.
             Err(error) if error.code() == Code::PermissionDenied => {
-                self.state.lock().incarnations.clear();
+                self.state.lock().is_denied = true;
                 Reading {
                     counter: Some(Counter::default()),
                     ..Reading::default()
@@ -404,10 +408,25 @@ impl HighWaterMark {
 
     async fn write(&self, reading: &Reading, update: Update) -> catena_client::Result<bool> {
         let has_counter = update.counter.is_some();
-        let is_written = self.keys.write(reading, update).await?;
-        self.state.lock().has_seen_key |= is_written && has_counter;
-        Ok(is_written)
+        let written = self.keys.write(reading, update).await;
+
+        let mut state = self.state.lock();
+        match &written {
+            Ok(is_written) => {
+                state.is_denied = false;
+                state.has_seen_key |= *is_written && has_counter;
+            }
+            Err(error) => state.is_denied |= error.code() == Code::PermissionDenied,
+        }
+        written
     }
+}
+
+/// A sign-up that needs the store is refused just before its deadline, so that the caller learns the cause.
+async fn before_deadline<T>(steps: impl Future<Output = Result<T>>) -> Result<T> {
+    let remaining = deadline::outbound_timeout(5 * STORE_TIMEOUT)?;
+    let result = timeout(remaining * 9 / 10, steps).await;
+    result.unwrap_or_else(|_elapsed| Err(store_is_needed(catena_client::Error::Deadline)))
 }
 
 /// A request waits for at most a third of its remaining time. So both of its waits leave time for the

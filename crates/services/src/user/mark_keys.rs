@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! /users/v1/default/last-id                 offset 1041
-//! /users/v1/default/last-id/incarnations    5c01e2b7 0b9f44d2
+//! /users/v1/default/last-id/incarnations    5c01e2b7
 //! ```
 //!
 //! The first key is a [`Counter`] with the highest id. The second lists the incarnations of the table whose
-//! next ids are known to be free, the latest first. It is empty after the last instance has stopped in order.
+//! next ids are known to be free: one for each primary server. It is empty after the last instance has stopped
+//! in order, because the counter then has all ids.
 
 use std::sync::Arc;
 
@@ -18,14 +19,17 @@ use catena_client::{
     slow_store::grant_once,
 };
 use catena_data::{
-    Incarnation,
+    DatabaseKeys, Incarnation,
     user_ids::{self, Counter},
 };
 use catena_key_roots::user_ids::{DATA_LOSS_LEASE, counter_key};
 
-use super::id_counter::{MARKER_TTL_SECS, marker};
+use super::{
+    NAME,
+    id_counter::{MARKER_TTL_SECS, marker},
+};
 
-/// A cluster with several primaries has one incarnation for each of them.
+/// More than the primaries of a cluster. The oldest incarnations are dropped.
 const INCARNATIONS_MAX: usize = 16;
 
 pub(super) struct MarkKeys {
@@ -33,6 +37,7 @@ pub(super) struct MarkKeys {
     pub(super) counter_key: String,
     incarnations_key: String,
     marker: i64,
+    claims: DatabaseKeys,
 }
 
 /// Both keys at one revision.
@@ -66,6 +71,7 @@ impl MarkKeys {
     pub(super) fn new(kv: Arc<dyn Kv>, namespace: &str) -> Self {
         let counter_key = counter_key(namespace);
         Self {
+            claims: DatabaseKeys::new(kv.clone(), namespace, NAME),
             kv,
             incarnations_key: format!("{counter_key}/incarnations"),
             counter_key,
@@ -119,6 +125,20 @@ impl MarkKeys {
             txn.success.push(put.op());
         }
         Ok(self.kv.txn(txn).await?.succeeded)
+    }
+
+    /// Empties the list, unless it has changed since it was read, or an instance still serves.
+    pub(super) async fn forget_incarnations(&self, reading: &Reading) -> Result<()> {
+        let key = &self.incarnations_key;
+        let txn = TxnRequest {
+            compare: vec![
+                request::modified_at(key.clone(), reading.incarnations_revision),
+                self.claims.has_no_claims(),
+            ],
+            success: vec![request::put(key.clone(), "").op()],
+            failure: Vec::new(),
+        };
+        self.kv.txn(txn).await.map(drop)
     }
 
     /// Grants the marker of `id_counter.rs`, which tells a deleted counter from one that never existed.

@@ -146,11 +146,11 @@ impl UserService {
     /// Closes the database, after the last request.
     pub async fn close(self) {
         drop(self.id_protection);
-        let has_served = self.store.admission().check().is_ok();
+        let is_admitted = self.store.admission().check().is_ok();
         if let Some(identity) = self.identity {
             identity.release().await;
         }
-        if has_served && let Some(mark) = self.store.mark() {
+        if is_admitted && let Some(mark) = self.store.mark() {
             mark.finish().await;
         }
         self.store.database().close().await;

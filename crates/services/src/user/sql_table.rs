@@ -2,13 +2,13 @@
 
 use catena_data::{
     Access, DB_UNAVAILABLE, Database, FromRow, Insertion, OpenError, Tables, Value, is_duplicate,
-    user_ids, values,
+    lacks_privilege, user_ids, values,
 };
 use catena_middleware::error::{Error, Result};
 
 use super::{
     USER_ALREADY_EXISTS, User,
-    high_water_mark::{HighWaterMark, UNRECORDED_IDS},
+    high_water_mark::HighWaterMark,
     queries,
     table::{Changes, ValidatedUser, email_key},
 };
@@ -23,6 +23,10 @@ pub(super) const TABLES: Tables = Tables::per_dialect(
         &[include_str!("../../migrations/user/postgres/1_users.sql")],
     ],
 );
+
+/// How many ids above the high-water mark a database skips when it offers an old id. The store may not
+/// learn of this skip, so a new incarnation must skip far more.
+const OLD_ID_SKIP: i64 = 100_000;
 
 /// A restored database can refuse an insert for its old id and for its new incarnation.
 const INSERT_ATTEMPTS_MAX: usize = 4;
@@ -70,7 +74,7 @@ impl SqlTable<'_> {
         let mut floor = 0;
         for _ in 0..INSERT_ATTEMPTS_MAX {
             floor = mark.floor().await?;
-            let known = mark.known_incarnations();
+            let known = mark.known_incarnations(floor).await?;
             let session = self.database.acquire(Access::Write).await?;
             let insert = (queries::CREATE, values.clone());
             match session
@@ -82,7 +86,7 @@ impl SqlTable<'_> {
                     return Ok(id);
                 }
                 Insertion::OldId => self.skip_ids(floor).await?,
-                Insertion::NewIncarnation => mark.record_incarnation().await?,
+                Insertion::NewIncarnation => mark.wait_for_incarnation().await?,
             }
         }
         Err(Error::of(&DB_UNAVAILABLE).with_message(format!(
@@ -91,12 +95,12 @@ impl SqlTable<'_> {
     }
 
     async fn skip_ids(&self, last_id: i64) -> Result<()> {
-        match user_ids::continue_above(self.database, last_id + UNRECORDED_IDS).await {
+        match user_ids::continue_above(self.database, last_id + OLD_ID_SKIP).await {
             Ok(()) => {
                 tracing::warn!(last_id, "the database was behind the last id of a user, so it has skipped ids");
                 Ok(())
             }
-            Err(error) if error.code() == 500 => Err(error.with_message(
+            Err(error) if lacks_privilege(&error) => Err(error.with_message(
                 "the database repeats the ids of users, and refuses to skip them: in PostgreSQL, grant \
                  UPDATE on the sequence of users.id",
             )),

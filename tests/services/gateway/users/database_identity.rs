@@ -15,6 +15,7 @@ use tonic::Code;
 
 use super::{
     high_water_mark::wait_for_mark,
+    incarnations::stop,
     instance::{UserInstance, app},
 };
 use crate::fixture::{STEP_TIMEOUT, channel, loopback, start_store};
@@ -98,11 +99,20 @@ pub(crate) async fn check_switch_of_databases(url: &str) {
         wait_for_service(&instance).await;
         let id = instance.create("").await.unwrap().id;
         assert!(id >= 10_000_000_000, "{url}: {id}");
-        instance.service.close().await;
+        let skipped = stop(&kv, instance).await;
+        let skipped = if url.starts_with("sqlite") {
+            skipped
+        } else {
+            0
+        };
 
         let restarted = UserInstance::open(&kv, url).await;
         wait_for_service(&restarted).await;
-        assert_eq!(restarted.create("").await.unwrap().id, id + 1, "{url}");
+        assert_eq!(
+            restarted.create("").await.unwrap().id,
+            id + skipped + 1,
+            "{url}"
+        );
         restarted.service.close().await;
     }
 }

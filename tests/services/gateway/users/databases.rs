@@ -146,6 +146,8 @@ async fn check_unrecorded_ids(kind: DatabaseKind) -> Result<()> {
     incarnations::check_restarts(&mut server).await;
     if kind == DatabaseKind::Postgres {
         incarnations::check_role_that_cannot_skip_ids(&mut server).await;
+    } else {
+        incarnations::check_several_primaries(&server).await;
     }
     Ok(())
 }

@@ -16,6 +16,7 @@ use tonic::{Code, Request};
 
 use super::{
     database_identity::{absent_store, sqlite, wait_for_service},
+    incarnations::wait_for_incarnation,
     instance::UserInstance,
 };
 use crate::fixture::{STEP_TIMEOUT, start_store};
@@ -185,6 +186,7 @@ async fn sign_ups_go_on_without_the_store_and_are_recorded_later() {
     let instance = open(&kv, &url).await;
     assert_eq!(instance.create("").await.unwrap().id, 1);
     wait_for_mark(&kv, 1).await;
+    wait_for_incarnation(&kv).await;
 
     store.members[0].pause().unwrap();
     // Two full waits for the store would use up this deadline.

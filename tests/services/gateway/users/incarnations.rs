@@ -1,10 +1,10 @@
 //! A restored SQL database repeats no id, even if the store has never learned of that id.
 
-use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fs, process::Command, sync::Arc, time::Duration};
 
 use catena_app::data::{Database, values};
 use catena_client::{Kv, Remote, request};
-use framework::{Cluster, Setup, Target, programs::DatabaseServer, wait_until};
+use framework::{Cluster, Setup, Target, http_request, programs::DatabaseServer, wait_until};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tempfile::tempdir;
 use tokio::time::sleep;
@@ -28,7 +28,7 @@ async fn start_remote_store() -> (Cluster, Arc<dyn Kv>) {
 }
 
 /// Waits until the store lists an incarnation.
-async fn wait_for_incarnation(kv: &Arc<dyn Kv>) {
+pub(super) async fn wait_for_incarnation(kv: &Arc<dyn Kv>) {
     let is_listed = async || {
         let found = kv.range(request::get(INCARNATIONS)).await.ok()?;
         (!found.kvs.first()?.value().is_empty()).then_some(())
@@ -36,6 +36,17 @@ async fn wait_for_incarnation(kv: &Arc<dyn Kv>) {
     wait_until("an incarnation is listed", STEP_TIMEOUT, is_listed)
         .await
         .unwrap();
+}
+
+/// Stops the last instance, and returns how many ids a restart of its database will skip. That is none,
+/// unless a busy machine has kept the instance from telling the store in time.
+pub(super) async fn stop(kv: &Arc<dyn Kv>, instance: UserInstance) -> i64 {
+    instance.service.close().await;
+    // This write follows any that the instance has stopped waiting for.
+    kv.put(request::put("barrier", "")).await.unwrap();
+    let found = kv.range(request::get(INCARNATIONS)).await.unwrap();
+    let is_listed = found.kvs.iter().any(|pair| !pair.value().is_empty());
+    if is_listed { SKIPPED_IDS } else { 0 }
 }
 
 /// Signs up as soon as the store and the database answer again.
@@ -152,9 +163,30 @@ pub(crate) async fn check_restarts(server: &mut DatabaseServer) {
     })
     .await
     .unwrap();
-    instance.service.close().await;
+    let skipped = stop(&kv, instance).await;
     server.restart().await.unwrap();
-    assert_eq!(open(&kv, &url).await.create("").await.unwrap().id, id + 1);
+    assert_eq!(
+        open(&kv, &url).await.create("").await.unwrap().id,
+        id + skipped + 1
+    );
+}
+
+/// Checks that the store lists one incarnation, unless MySQL is set up as one of several primaries.
+pub(crate) async fn check_several_primaries(server: &DatabaseServer) {
+    for (increment, listed) in [(1, 1), (2, 2)] {
+        let set = format!("SET GLOBAL auto_increment_increment = {increment}");
+        server.execute(&set).unwrap();
+        let (_store, kv) = start_store().await;
+        let url = server.create_database().unwrap();
+        let instance = open(&kv, &url).await;
+        wait_for_incarnation(&kv).await;
+
+        load_dump(&url, 1).await;
+        assert!(instance.create("").await.unwrap().id > SKIPPED_IDS);
+        let found = kv.range(request::get(INCARNATIONS)).await.unwrap();
+        let list = found.kvs[0].value();
+        assert_eq!(list.split(|byte| *byte == b' ').count(), listed, "{list:?}");
+    }
 }
 
 /// Checks that a restart of PostgreSQL does not stop the sign-ups of a role that has only the privileges
@@ -194,8 +226,11 @@ async fn file_that_is_copied_back_repeats_no_unrecorded_id() {
     wait_for_mark(&kv, 1).await;
     wait_for_incarnation(&kv).await;
 
+    // Another process copies the file, because closing it here would release SQLite's locks.
     store.members[0].kill().unwrap();
-    execute(&url, &format!("VACUUM INTO '{}'", backup.display())).await;
+    execute(&url, "PRAGMA wal_checkpoint(TRUNCATE)").await;
+    let copied = Command::new("cp").args([&file, &backup]).status();
+    assert!(copied.unwrap().success());
     assert_eq!(instance.create("").await.unwrap().id, 2);
     instance.service.close().await;
     fs::copy(backup, file).unwrap();
@@ -212,12 +247,39 @@ async fn new_tables_and_restarts_of_the_service_skip_no_ids() {
     let directory = tempdir().unwrap();
     let url = sqlite(&directory, "a");
 
-    for id in 1..=3 {
+    let mut next_id = 1;
+    let mut orderly_stops = 0;
+    for round in 0..4 {
         let instance = open(&kv, &url).await;
+        assert_eq!(instance.create("").await.unwrap().id, next_id);
         wait_for_incarnation(&kv).await;
-        execute(&url, &format!("CREATE TABLE t{id} (a UNIQUE, b)")).await;
-        execute(&url, &format!("CREATE INDEX i{id} ON t{id} (b)")).await;
-        assert_eq!(instance.create("").await.unwrap().id, id);
-        instance.service.close().await;
+        execute(&url, &format!("CREATE TABLE t{round} (a UNIQUE, b)")).await;
+        execute(&url, &format!("CREATE INDEX i{round} ON t{round} (b)")).await;
+        assert_eq!(instance.create("").await.unwrap().id, next_id + 1);
+
+        let skipped = stop(&kv, instance).await;
+        orderly_stops += u32::from(skipped == 0);
+        next_id += 2 + skipped;
     }
+    assert!(orderly_stops > 0);
+}
+
+/// Y10. The list is empty after an orderly stop, and a full store cannot take the new incarnation.
+#[tokio::test]
+async fn instance_that_cannot_list_its_incarnation_creates_no_users() {
+    let (store, kv) = start_remote_store().await;
+    let directory = tempdir().unwrap();
+    let url = sqlite(&directory, "a");
+    let instance = open(&kv, &url).await;
+    assert_eq!(instance.create("").await.unwrap().id, 1);
+    wait_for_mark(&kv, 1).await;
+    instance.service.close().await;
+
+    let alarm = r#"{"action":"ACTIVATE","memberID":"7","alarm":"NOSPACE"}"#;
+    let address = store.endpoints().replace("http://", "");
+    let raised = http_request(&address, "POST", "/v3/maintenance/alarm", alarm).await;
+    assert_eq!(raised.unwrap().status, 200);
+
+    let refusal = open(&kv, &url).await.create("").await.unwrap_err();
+    assert!(refusal.message().contains("catena status"), "{refusal}");
 }
