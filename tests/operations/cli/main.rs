@@ -154,14 +154,17 @@ fn signal(pid: u32, name: &str) {
     assert!(sent.unwrap().success(), "kill -{name} {pid}");
 }
 
-/// Whether a process is running. A zombie is not.
+/// Whether a process is running. A zombie is not. Linux shows the main thread as a zombie while
+/// other threads still hold the ports and locks of the process, so every thread counts.
 fn is_running(pid: u32) -> bool {
     let shown = Command::new("ps")
+        .args(cfg!(target_os = "linux").then_some("-L"))
         .args(["-o", "stat=", "-p", &pid.to_string()])
         .output()
         .unwrap();
-    let state = String::from_utf8_lossy(&shown.stdout).trim().to_owned();
-    !state.is_empty() && !state.starts_with('Z')
+    let states = stdout(&shown);
+    let mut states = states.split_whitespace();
+    states.any(|state| !state.starts_with('Z'))
 }
 
 /// [`framework::until`] for tests without a runtime.
