@@ -18,7 +18,7 @@ use http::{Method, Request};
 
 use crate::{
     AuthSettings, Identity, SCOPE_MISSING,
-    access::{Access, AccessRules, RequestHosts, Rule, is_broad},
+    access::{Access, AccessRules, Operation, RequestHosts, Rule, is_broad},
 };
 
 /// The token that a request needs. It must satisfy the rules for all spellings of the request, and for
@@ -104,20 +104,56 @@ impl Requirement {
     }
 
     /// Adds the rule in the settings for a gRPC method that a request calls. A catch-all is no rule for
-    /// the method.
+    /// the method. A method that manages users has the same demands as at the user service.
     pub fn add_grpc_method<B>(
         &mut self,
         path: &str,
         request: &Request<B>,
         settings: Option<&AuthSettings>,
     ) {
-        let Some(AuthSettings { access, .. }) = settings else {
+        let Some(settings) = settings else {
             return;
         };
-        for host in access.hosts_of(request).iter() {
-            for rule in access.find_specific(&Method::POST, path, host) {
+        for host in settings.access.hosts_of(request).iter() {
+            if let Some(operation) = Operation::of_managed_method(path) {
+                self.add_operation(operation, (&Method::POST, path), path, host, settings);
+                continue;
+            }
+            for rule in settings.access.find_specific(&Method::POST, path, host) {
                 self.add_demand_of(rule);
             }
+        }
+    }
+
+    /// Adds the rules in the settings for all paths of an operation. They only add demands: a public
+    /// rule opens no path other than its own. `sent` is the request of the operation that has `sent_path`.
+    fn add_operation(
+        &mut self,
+        operation: &Operation,
+        sent: (&Method, &str),
+        sent_path: &str,
+        host: &str,
+        settings: &AuthSettings,
+    ) {
+        let mut needs_manager = operation.is_managed(sent.1);
+        for (method, pattern) in operation.requests() {
+            // The path of the request can have a rule of its own, such as `/users/7`.
+            let is_sent = (method, pattern) == sent;
+            let path = if is_sent { sent_path } else { pattern };
+
+            for rule in settings.access.find_specific(method, path, host) {
+                self.add_demand_of(rule);
+                // Only other scopes replace the setting, so no rule gives users to a token without a scope.
+                let has_scopes =
+                    matches!(&rule.access, Access::Token { scopes } if !scopes.is_empty());
+                if has_scopes && rule.names_endpoint() && operation.is_managed(pattern) {
+                    needs_manager = false;
+                }
+            }
+        }
+
+        if needs_manager {
+            self.add(&settings.user_managers, &"the setting auth.manage-users");
         }
     }
 
@@ -313,32 +349,16 @@ impl<B> Rules<'_, B> {
             || operations.any(|operation| operation.find(request, has_route).is_some())
     }
 
-    /// Adds the rules in the settings for the other paths of the request's operation. They only add
-    /// demands: a public rule opens no path other than its own.
+    /// Adds the rules for the request's operation, if it is one.
     fn for_operation(&self, host: &str, requirement: &mut Requirement) {
         let mut operations = self.own.operations().iter();
         let found = operations.find_map(|operation| {
             let sent = operation.find(self.request, self.has_configured_route)?;
             Some((operation, sent))
         });
-        let (Some((operation, sent)), Some(settings)) = (found, self.settings) else {
-            return;
-        };
-
-        let find = |method: &Method, path: &str| settings.access.find_specific(method, path, host);
-        // The path of the request can have a rule of its own, such as `/users/7`.
-        let own_rules = find(sent.0, self.request.uri().path());
-        let others = operation.requests().filter(|other| *other != sent);
-        let others = others.flat_map(|(method, path)| find(method, path));
-        let others = others.filter(|rule| matches!(rule.access, Access::Token { .. }));
-        let mut has_rule = false;
-        for rule in own_rules.into_iter().chain(others) {
-            requirement.add_demand_of(rule);
-            has_rule |= rule.names_endpoint();
-        }
-
-        if !has_rule && operation.manages_users && !settings.user_managers.is_empty() {
-            requirement.add(&settings.user_managers, &"the setting auth.manage-users");
+        if let (Some((operation, sent)), Some(settings)) = (found, self.settings) {
+            let path = self.request.uri().path();
+            requirement.add_operation(operation, sent, path, host, settings);
         }
     }
 }

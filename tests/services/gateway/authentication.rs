@@ -61,10 +61,14 @@ async fn log_in(gateway: &TestGateway, password: &str) -> Response {
     post(gateway, "/auth/login", &body).await
 }
 
-/// Settings with a new key and logins, in which any token can list users.
+/// Settings with a new key and logins.
 fn template() -> String {
-    let text = AuthSettings::template("catena").unwrap();
-    text.replace("manage-users: [admin]", "manage-users: []")
+    AuthSettings::template("catena").unwrap()
+}
+
+/// The scopes with which a token lists users.
+fn admin() -> [String; 1] {
+    ["admin".to_owned()]
 }
 
 /// Settings with logins, in a file.
@@ -115,8 +119,8 @@ async fn tokens_of_another_library_are_judged_correctly() {
     assert!(tokens.len() >= 40);
 
     for case in tokens {
-        let response = get(&gateway, "/users", case["token"].as_str().unwrap()).await;
-        let expected = if case["valid"] == true { 200 } else { 401 };
+        let response = get(&gateway, "/user/7", case["token"].as_str().unwrap()).await;
+        let expected = if case["valid"] == true { 404 } else { 401 };
         assert_eq!(response.status, expected, "{}: {response:?}", case["name"]);
     }
     gateway.stop().await;
@@ -216,7 +220,7 @@ async fn a_login_ends_everywhere() {
 async fn a_logout_continues_if_the_client_disconnects() {
     let (_store, kv) = start_store().await;
     let (_directory, auth) = settings_file();
-    create_account(&kv, &[]).await;
+    create_account(&kv, &["admin"]).await;
     let gateway = start(kv, auth).await;
     let tokens = log_in(&gateway, "open sesame").await;
     let access = field(&tokens, "access_token");
@@ -253,7 +257,7 @@ async fn interrupt(work: impl Future, polls: u8) {
 async fn a_refresh_token_that_was_used_twice_ends_its_session_also_after_an_interruption() {
     let (_store, kv) = start_store().await;
     let (_directory, auth) = settings_file();
-    create_account(&kv, &[]).await;
+    create_account(&kv, &["admin"]).await;
 
     let gateway = start(kv, auth).await;
     let authenticator = gateway.app.authenticator().unwrap();
@@ -336,7 +340,7 @@ async fn a_key_is_replaced_without_refusing_a_token() {
             .read(kv.clone(), "default", Keyring::default())
             .await
     };
-    let token = |settings: &AuthSettings| settings.sign("ann", &[], Duration::from_secs(600));
+    let token = |settings: &AuthSettings| settings.sign("ann", &admin(), Duration::from_secs(600));
     let with_old = token(&read().await.unwrap()).unwrap();
     let accepts = async |token: &str| {
         wait_until(
@@ -386,12 +390,14 @@ async fn published_keys_of_another_issuer_are_used() {
     fs::write(&path, &settings).unwrap();
     let gateway = start(kv.clone(), AuthSource::File(path.clone())).await;
     let signing = auth.read(kv, "default", Keyring::default()).await.unwrap();
-    let token = signing.sign("ann", &[], Duration::from_secs(60)).unwrap();
+    let token = signing
+        .sign("ann", &admin(), Duration::from_secs(60))
+        .unwrap();
     assert_eq!(get(&gateway, "/users", &token).await.status, 200);
 
     // After a change of the settings, the known keys stay in use.
     issuer.stop().await;
-    let rule = "  access: [{ path: '/users/{id}', scopes: [admin] }]\n";
+    let rule = "  access: [{ path: '/users/{id}', scopes: [support] }]\n";
     fs::write(&path, settings + rule).unwrap();
     wait_until("the settings apply", STEP_TIMEOUT, async || {
         (get(&gateway, "/users/7", &token).await.status == 403).then_some(())
@@ -422,7 +428,9 @@ async fn tokens_do_not_wait_for_the_keys_of_other_issuers() {
     let gateway = start(kv.clone(), AuthSource::File(path)).await;
     let (_directory, other) = settings_file();
     let other = other.read(kv, "default", Keyring::default()).await.unwrap();
-    let token = other.sign("ann", &[], Duration::from_secs(60)).unwrap();
+    let token = other
+        .sign("ann", &admin(), Duration::from_secs(60))
+        .unwrap();
     let response = get(&gateway, "/users", &token).await;
     assert_eq!(response.reason(), "TOKEN_INVALID");
     gateway.stop().await;
@@ -435,7 +443,7 @@ async fn tokens_that_another_gateway_has_verified_are_accepted() -> anyhow::Resu
     };
     let (_store, kv) = start_store().await;
     let (_directory, auth) = settings_file();
-    create_account(&kv, &[]).await;
+    create_account(&kv, &["admin"]).await;
     let issuer = start(kv.clone(), auth).await;
     let token = field(&log_in(&issuer, "open sesame").await, "access_token");
     let settings = format!(
@@ -487,7 +495,7 @@ async fn an_account_is_saved_only_if_its_tokens_are_accepted() {
     let (_store, kv) = start_store().await;
     let (_directory, auth) = settings_file();
     let gateway = start(kv.clone(), auth).await;
-    create_account(&kv, &[&"a".repeat(5000)]).await;
+    create_account(&kv, &["admin", &"a".repeat(5000)]).await;
     let account = Account {
         name: "ann".to_owned(),
         scopes: vec!["a".repeat(6000)],

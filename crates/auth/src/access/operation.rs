@@ -1,5 +1,7 @@
 //! [`Operation`]: the requests that do the same in a built-in service.
 
+use std::sync::LazyLock;
+
 use catena_middleware::protocol::is_websocket;
 use http::{Method, Request};
 
@@ -13,8 +15,8 @@ pub struct Operation {
     routes: Vec<(Method, String)>,
     /// Whether only WebSockets at these routes are the operation.
     is_websocket: bool,
-    /// Whether the setting `manage-users` applies.
-    pub(crate) manages_users: bool,
+    /// The paths to which the setting `manage-users` applies.
+    managed_paths: Vec<String>,
 }
 
 impl Operation {
@@ -30,25 +32,41 @@ impl Operation {
 
     /// The operations of the user service.
     pub fn of_user_service() -> Vec<Self> {
-        let operation = |name: &str, method, path: &str, manages_users| Self {
-            manages_users,
-            ..Self::new(
-                &format!("catena.user.v1.Users/{name}"),
-                vec![(method, path.to_owned())],
-            )
+        let operation = |name: &str, method, path: &str| {
+            let grpc_method = format!("catena.user.v1.Users/{name}");
+            Self::new(&grpc_method, vec![(method, path.to_owned())])
         };
-        let mut get = operation("Get", Method::GET, "/users/{}", false);
+        let managed = |name, method, path| {
+            let mut operation = operation(name, method, path);
+            let paths = operation.requests().map(|(_, path)| path.to_owned());
+            operation.managed_paths = paths.collect();
+            operation
+        };
+
+        // The further paths return no email address.
+        let mut get = managed("Get", Method::GET, "/users/{}");
         get.routes.push((Method::GET, "/user/{}".to_owned()));
         get.grpc_paths.push("/example.UserService/GetUser".into());
 
         vec![
             get,
-            operation("Create", Method::POST, "/users", false),
-            operation("List", Method::GET, "/users", true),
-            operation("Update", Method::PUT, "/users/{}", true),
-            operation("Patch", Method::PATCH, "/users/{}", true),
-            operation("Delete", Method::DELETE, "/users/{}", true),
+            operation("Create", Method::POST, "/users"),
+            managed("List", Method::GET, "/users"),
+            managed("Update", Method::PUT, "/users/{}"),
+            managed("Patch", Method::PATCH, "/users/{}"),
+            managed("Delete", Method::DELETE, "/users/{}"),
         ]
+    }
+
+    /// The operation of a gRPC method to which `manage-users` applies.
+    pub(crate) fn of_managed_method(path: &str) -> Option<&'static Self> {
+        static ALL: LazyLock<Vec<Operation>> = LazyLock::new(Operation::of_user_service);
+        ALL.iter().find(|operation| operation.is_managed(path))
+    }
+
+    /// Whether `manage-users` applies to a path of [`requests`](Self::requests).
+    pub(crate) fn is_managed(&self, path: &str) -> bool {
+        self.managed_paths.iter().any(|managed| managed == path)
     }
 
     /// The operation of the chat service.

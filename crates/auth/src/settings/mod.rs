@@ -43,12 +43,15 @@ use serde::{Deserialize, Deserializer};
 
 use crate::{AccessRules, key::Key};
 
+/// The scope for managing users, unless `manage-users` names any.
+const DEFAULT_USER_MANAGER: &str = "admin";
+
 /// The settings for authentication. They are validated when they are read.
 #[derive(Clone, Debug)]
 pub struct AuthSettings {
     pub(crate) issuers: Vec<Issuer>,
     pub(crate) access: AccessRules,
-    /// The scopes for listing, changing and deleting users. If it is empty, any token is sufficient.
+    /// The scopes for reading, listing, changing and deleting users. It is never empty.
     pub(crate) user_managers: Vec<String>,
     pub(crate) login: Option<LoginSettings>,
 }
@@ -73,7 +76,7 @@ impl<'de> Deserialize<'de> for AuthSettings {
         let Fields {
             mut issuers,
             access,
-            manage_users,
+            mut manage_users,
             login,
         } = Fields::deserialize(from)?;
 
@@ -87,6 +90,10 @@ impl<'de> Deserialize<'de> for AuthSettings {
             .position(|issuer| !issuer.keys.is_empty() && !issuer.is_application);
         if let Some(index) = signing.or(with_keys) {
             issuers[index].is_catena = true;
+        }
+
+        if manage_users.is_empty() {
+            manage_users.push(DEFAULT_USER_MANAGER.to_owned());
         }
 
         let settings = Self {

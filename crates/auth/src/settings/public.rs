@@ -28,9 +28,7 @@ impl AuthSettings {
         let issuers = issuers.map(|issuer| public_issuer(issuer, jwks_url));
         let issuers: Vec<_> = issuers.collect::<Result<_>>()?;
         let mut table = json!({"issuers": issuers, "access": self.access.to_settings()});
-        if !self.user_managers.is_empty() {
-            table["manage-users"] = json!(self.user_managers);
-        }
+        table["manage-users"] = json!(self.user_managers);
 
         let checked = serde_json::from_value::<Self>(table.clone());
         checked.map_err(|error| refusal(&error.to_string()))?;

@@ -38,7 +38,7 @@ impl AuthSettings {
   login:
     access-ttl: 15m
     refresh-ttl: 168h
-  # Listing, changing and deleting users needs one of these scopes.
+  # Reading, listing, changing and deleting users needs one of these scopes.
   manage-users: [admin]
   # access:
   #   - {{ path: "/users/{{id}}", methods: [GET], scopes: [support, admin] }}

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 
 use super::fixture::{
-    Options, STEP_TIMEOUT, TestGateway,
+    Options, SECRET, STEP_TIMEOUT, TestGateway,
     echo_service::start_target_echo,
     http_client::{Client, Response, Version},
     with_token,
@@ -210,6 +210,62 @@ async fn a_rule_applies_to_all_paths_of_its_operation() {
     }
 }
 
+/// T1.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_rule_gives_users_to_a_token_without_their_scope() {
+    // These settings have no `manage-users`.
+    let gateway = TestGateway::with_authentication().await;
+    let token = gateway.token(&["metrics"]).await;
+    let authenticator = gateway.app.authenticator().unwrap();
+    let key = json!({"id": "one", "algorithm": "HS256", "key": SECRET});
+    let issuers = json!([{"issuer": "test", "audience": "test", "keys": [key]}]);
+
+    for rule in [
+        json!({"path": "/other"}),
+        json!({"path": "/{*rest}", "public": true}),
+        json!({"path": "/{*rest}", "scopes": ["metrics"]}),
+        json!({"path": "/users"}),
+        json!({"path": "/users", "public": true}),
+        json!({"path": "/users/{id}"}),
+        json!({"path": "/users/{*rest}", "public": true}),
+        json!({"path": "/user/{id}", "scopes": ["metrics"]}),
+        json!({"path": "/catena.user.v1.Users/{method}", "public": true}),
+    ] {
+        let table = json!({"issuers": issuers, "access": [rule], "manage-users": []});
+        authenticator.apply(serde_json::from_value(table).unwrap());
+
+        for line in [
+            "GET /users",
+            "GET /users/7",
+            "HEAD /users/7",
+            "PUT /users/7",
+            "PATCH /users/7",
+            "DELETE /users/7",
+        ] {
+            let headers = [("authorization", &token[..]), JSON];
+            let response = send(&gateway, line, &headers, "").await;
+            assert_eq!(response.status, 403, "{line} with {rule}");
+        }
+
+        for method in ["Get", "List", "Update", "Patch", "Delete"] {
+            let path = format!("/catena.user.v1.Users/{method}");
+            let headers = [
+                ("authorization", &token[..]),
+                ("content-type", "application/grpc"),
+            ];
+            let mut client = Client::connect(Version::Http2, gateway.user_address).await;
+            let response = client.call_with("POST", &path, &headers, "").await;
+            assert_eq!(response.headers["grpc-status"], "7", "{path} with {rule}");
+
+            // A route with the target `grpc` makes this check.
+            let request = http::Request::get("/people").header("authorization", &token);
+            let mut request = request.body(axum::body::Body::empty()).unwrap();
+            let refused = authenticator.check_grpc_method(&path, &mut request).await;
+            assert_eq!(refused.unwrap_err().code(), 403, "{path} with {rule}");
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_settings_reserve_the_management_of_users() {
     // Neither a catch-all nor a public rule for another path replaces `manage-users`.
@@ -225,7 +281,8 @@ async fn new_settings_reserve_the_management_of_users() {
     let alice = r#"{"name":"Alice","email":"alice@example.com"}"#;
     for (line, token, status) in [
         ("POST /users", &plain, 201),
-        ("GET /users/1", &plain, 200),
+        ("GET /user/1", &plain, 200),
+        ("GET /users/1", &plain, 403),
         ("GET /users", &plain, 403),
         ("PUT /users/1", &plain, 403),
         ("PATCH /users/1", &plain, 403),

@@ -136,7 +136,7 @@ async fn public_rules_open_their_routes_and_nothing_else(chain: &mut Chain) -> R
   access:
     - { path: "/stock/{sku}", public: true }
     - { path: /products/cake, public: true }
-    - { path: /users, methods: [GET], public: true }
+    - { path: "/user/{id}", methods: [GET], public: true }
     - { path: /products, public: true }
     - { path: /catena.inventory.v1.Inventory/ListProducts, scopes: [admin] }
     - { path: "/admin/products/{sku}/stock", public: true }
@@ -148,6 +148,9 @@ async fn public_rules_open_their_routes_and_nothing_else(chain: &mut Chain) -> R
     chain.start_together().await?;
     chain.gateway.add_product("tea", 10).await?;
     chain.gateway.add_product("cake", 10).await?;
+    chain.gateway.get_until("/users", |_| true).await?;
+    let user = json!({"name": "Ann"});
+    chain.gateway.call("POST", "/users", "", user).await?;
 
     let (ann, nobody) = (
         client(chain, "ann").await?,
@@ -158,7 +161,7 @@ async fn public_rules_open_their_routes_and_nothing_else(chain: &mut Chain) -> R
         ..nobody.clone()
     };
     for visitor in [&nobody, &expired, &ann] {
-        for path in ["/stock/tea", "/products/cake", "/users"] {
+        for path in ["/stock/tea", "/products/cake", "/user/1"] {
             visitor.get_until(path, |_| true).await?;
         }
     }
