@@ -19,6 +19,9 @@ pub(crate) struct Key {
     /// The header `kid` of tokens.
     pub(crate) id: String,
     pub(crate) verifying: VerifyingKey,
+    /// A secret with the white space around it. A line break at its end can come from YAML's syntax, or
+    /// can belong to a secret that an application reads from a file.
+    pub(crate) untrimmed: Option<VerifyingKey>,
     pub(crate) signing: Option<SigningKey>,
     /// Whether the settings accept a secret of any length.
     pub(crate) may_be_short: bool,
@@ -62,8 +65,7 @@ impl<'de> Deserialize<'de> for Key {
                     "`allow-short` only with the algorithm HS256, HS384 or HS512",
                 ));
             };
-            return Self::from_secret(id, algorithm, catena_text::trim(&key).as_bytes(), true)
-                .map_err(invalid);
+            return Self::from_secret(id, algorithm, &key, true).map_err(invalid);
         }
         Self::new(id, &algorithm, &key).map_err(invalid)
     }
@@ -72,7 +74,6 @@ impl<'de> Deserialize<'de> for Key {
 impl Key {
     /// Parses a secret or a PEM file. The error says what is expected.
     pub(crate) fn new(id: String, algorithm: &str, key: &str) -> Result<Self, &'static str> {
-        let key = catena_text::trim(key).as_bytes();
         let algorithm = parse_algorithm(algorithm).ok_or(match algorithm {
             "ES512" => "another algorithm, because ES512 (the curve P-521) is not supported",
             _ => {
@@ -83,6 +84,8 @@ impl Key {
         if algorithm.is_hmac() {
             return Self::from_secret(id, algorithm, key, false);
         }
+
+        let key = catena_text::trim(key).as_bytes();
         if contains(key, b"ENCRYPTED PRIVATE KEY-----") || contains(key, b"Proc-Type:") {
             return Err("a key that is not encrypted: remove the passphrase with `openssl pkey`");
         }
@@ -115,6 +118,7 @@ impl Key {
         Ok(Self {
             id,
             verifying,
+            untrimmed: None,
             signing,
             may_be_short: false,
         })
@@ -123,22 +127,32 @@ impl Key {
     fn from_secret(
         id: String,
         algorithm: Algorithm,
-        secret: &[u8],
+        text: &str,
         may_be_short: bool,
     ) -> Result<Self, &'static str> {
         let expected = "a secret of at least 32 bytes, such as `openssl rand -base64 32` prints, \
             or `allow-short: true` for an application's secret";
+        let secret = catena_text::trim(text).as_bytes();
         let bytes_min = if may_be_short { 1 } else { SECRET_BYTES_MIN };
         if secret.len() < bytes_min || secret.starts_with(b"-----BEGIN") {
             return Err(expected);
         }
         let key = SigningKey::new(algorithm, secret).ok_or(expected)?;
+        let untrimmed = SigningKey::new(algorithm, text.as_bytes());
+        let untrimmed = untrimmed.filter(|_| text.len() > secret.len());
         Ok(Self {
             id,
             verifying: key.verifying_key(),
+            untrimmed: untrimmed.map(|key| key.verifying_key()),
             signing: Some(key),
             may_be_short,
         })
+    }
+
+    /// Whether this key has signed a message.
+    pub(crate) fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
+        let mut keys = [&self.verifying].into_iter().chain(&self.untrimmed);
+        keys.any(|key| key.verify(message, signature))
     }
 
     /// The public key, for publication. `None` for a secret.
@@ -162,4 +176,30 @@ impl Key {
 
 fn contains(text: &[u8], part: &[u8]) -> bool {
     text.windows(part.len()).any(|window| window == part)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secret_verifies_with_and_without_its_line_break() {
+        let secret = "0123456789abcdef0123456789abcdef";
+        for (configured, signed_with, is_accepted) in [
+            ("\n", "\n", true),
+            ("\r\n", "\r\n", true),
+            ("\n", "", true),
+            ("", "\n", false),
+        ] {
+            let key = Key::new("1".to_owned(), "HS512", &format!("{secret}{configured}")).unwrap();
+            let other = format!("{secret}{signed_with}");
+            let other = SigningKey::new(Algorithm::HS512, other.as_bytes()).unwrap();
+            let signature = other.sign(b"message").unwrap();
+            assert_eq!(
+                key.verify(b"message", &signature),
+                is_accepted,
+                "{configured:?}"
+            );
+        }
+    }
 }

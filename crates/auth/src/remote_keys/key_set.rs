@@ -63,6 +63,7 @@ fn parse(jwk: &Value) -> Result<Vec<Key>, String> {
         id: text(jwk, "kid").to_owned(),
         verifying: VerifyingKey::new(*algorithm, bytes.clone()),
         signing: None,
+        untrimmed: None,
         may_be_short: false,
     });
 

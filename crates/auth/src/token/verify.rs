@@ -59,7 +59,7 @@ pub(crate) fn verify<'a>(
         if !issuer.is_named(&claims.iss) || !is_named || algorithm != key.verifying.algorithm() {
             continue;
         }
-        if !key.verifying.verify(message.as_bytes(), &signature) {
+        if !key.verify(message.as_bytes(), &signature) {
             // Without a key id, the token can be signed with a key that is not known yet.
             if header.kid.is_some() {
                 refused = InvalidToken::Signature;
