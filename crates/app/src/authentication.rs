@@ -21,7 +21,13 @@ use crate::{App, Settings, StartError, app::CONFIG_TIMEOUT};
 const TABLE: &str = "auth";
 
 /// The keys of this table. At the top level of a file or document, they have no effect.
-const KEYS: [&str; 4] = ["issuers", "access", "manage-users", "login"];
+const KEYS: [&str; 5] = [
+    "issuers",
+    "access",
+    "manage-users",
+    "plain-subjects",
+    "login",
+];
 
 /// The application whose documents have the settings.
 const APPLICATION: &str = "auth";

@@ -164,7 +164,7 @@ impl Authenticator {
             Some(identity) => identity,
             None => self.verify_boxed(token).await?,
         };
-        catena_client::actor::Actor::identify(identity.subject());
+        catena_client::actor::Actor::identify(identity.user_id());
         match self.revoked_ids().contains(identity.revocable_token()) {
             true => Err(Error::of(&TOKEN_INVALID).with_source("the token was revoked")),
             false => Ok(identity),

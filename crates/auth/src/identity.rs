@@ -14,6 +14,7 @@ use crate::{
     AUTH_NOT_CONFIGURED, TOKEN_MISSING,
     all_claims::AllClaims,
     revocation::{RevocableToken, RevocationId, Stamp},
+    settings::with_prefix,
 };
 
 /// Servers trim spaces, so `alice ` would become `alice` without its encoding.
@@ -55,6 +56,11 @@ pub(crate) struct PublicRequest;
 pub(crate) struct VerifiedClaims {
     pub(crate) issuer: String,
     pub(crate) subject: String,
+    /// The issuer's `subject-claim`.
+    pub(crate) subject_claim: Option<String>,
+    pub(crate) user_id: String,
+    /// Whether the subject begins with the name of an issuer and `|`.
+    pub(crate) imitates_prefix: bool,
     pub(crate) scopes: Vec<String>,
     /// The time until which the token is accepted, in seconds since 1970: the claim `exp` plus
     /// `LEEWAY_SECS`.
@@ -99,7 +105,34 @@ impl Identity {
         extensions.get::<Self>().cloned().ok_or_else(missing)
     }
 
-    /// The claim `sub`, or the issuer's `subject-claim`, such as the name of a user.
+    /// The id under which to keep a user's data, as in the header `x-user-id`. For the issuer in the
+    /// setting `plain-subjects`, it is the [`subject`](Self::subject). For others, it is `ISSUER|SUBJECT`.
+    pub fn user_id(&self) -> &str {
+        &self.claims().user_id
+    }
+
+    /// Like [`user_id`](Self::user_id), for a service that decides by itself whether this token's issuer
+    /// is the one with plain subjects.
+    #[doc(hidden)]
+    pub fn user_id_as(&self, has_plain_subjects: bool) -> String {
+        if has_plain_subjects && !self.claims().imitates_prefix {
+            self.subject().to_owned()
+        } else {
+            with_prefix(self.issuer(), self.subject())
+        }
+    }
+
+    /// Like [`claim`](Self::claim), but a claim with the subject gives the [`user_id`](Self::user_id).
+    #[doc(hidden)]
+    pub fn claim_or_user_id(&self, name: &str) -> Option<String> {
+        if name == "sub" || self.claims().subject_claim.as_deref() == Some(name) {
+            return Some(self.user_id().to_owned());
+        }
+        self.claim(name)
+    }
+
+    /// The claim `sub`, or the issuer's `subject-claim`, such as the name of a user. Two issuers can
+    /// have the same subject, so identify a user by [`user_id`](Self::user_id).
     pub fn subject(&self) -> &str {
         &self.claims().subject
     }
@@ -141,7 +174,7 @@ impl Identity {
         let encode = |text: &str| utf8_percent_encode(text, ENCODED).to_string();
         let scopes = Vec::from_iter(self.scopes().iter().map(|scope| encode(scope)));
         let texts = [
-            ("x-user-id", encode(self.subject())),
+            ("x-user-id", encode(self.user_id())),
             ("x-user-issuer", encode(self.issuer())),
             ("x-user-scopes", scopes.join(" ")),
         ];

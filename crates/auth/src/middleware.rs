@@ -172,7 +172,7 @@ impl AuthMiddleware {
 
         let token = SentToken::of(request, &self.authenticator)?;
         let identity = self.authenticator.verify(token.text).await?;
-        RequestContext::at_gateway(|request| request.set_user(identity.subject()));
+        RequestContext::at_gateway(|request| request.set_user(identity.user_id()));
         requirement.check(&identity)?;
         if let (Some(context), Some(value)) = (RequestContext::current(), token.authorization()) {
             context.set_authorization(value);

@@ -103,6 +103,9 @@ mod tests {
 
     fn identity(expires: i64) -> Identity {
         Identity::new(VerifiedClaims {
+            user_id: String::new(),
+            subject_claim: None,
+            imitates_prefix: false,
             issuer: "shop".to_owned(),
             subject: "ann".to_owned(),
             scopes: Vec::new(),

@@ -34,7 +34,7 @@ impl User {
         }
 
         Ok(Self {
-            name: identity.subject().to_owned(),
+            name: identity.user_id().to_owned(),
             reads_all: has(READ_SCOPE),
             may_change: has(READ_SCOPE) && has(WRITE_SCOPE),
             identity: Some(identity.clone()),

@@ -130,7 +130,7 @@ impl Rights {
         match self {
             Self::All => None,
             Self::Account(identity) | Self::Namespaces(_, _, identity) => {
-                Some(VerifiedAuthor::Account(identity.subject().to_owned()))
+                Some(VerifiedAuthor::Account(identity.user_id().to_owned()))
             }
         }
     }

@@ -38,7 +38,7 @@ impl CallRules {
     pub(crate) fn claimed_fields(&self, extensions: &Extensions) -> Result<Vec<(String, String)>> {
         let mut fields = Vec::new();
         for (field, claim) in &self.claims {
-            let value = Identity::of(extensions)?.claim(claim);
+            let value = Identity::of(extensions)?.claim_or_user_id(claim);
             let value = value.filter(|value| !value.is_empty()).ok_or_else(|| {
                 let cause = format!(
                     "the route needs the claim {claim}, as a non-empty string, an integer or a \

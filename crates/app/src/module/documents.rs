@@ -290,7 +290,7 @@ fn check_authentication(reader: &Reader<'_>) -> Result<()> {
 /// The sender of a request, for the history of a document: its token, or else its client certificate.
 pub fn verified_author(request: &Extensions) -> Option<VerifiedAuthor> {
     if let Some(identity) = request.get::<Identity>() {
-        return Some(VerifiedAuthor::Account(identity.subject().to_owned()));
+        return Some(VerifiedAuthor::Account(identity.user_id().to_owned()));
     }
     let uri = request.get().map(|PeerUri(uri)| uri);
     let name = uri.or_else(|| request.get().map(|PeerName(name)| name))?;

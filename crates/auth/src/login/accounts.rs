@@ -16,7 +16,7 @@ use super::{
     sessions::{self, AccountVersion},
 };
 use crate::{
-    LOGIN_FAILED,
+    AuthSettings, LOGIN_FAILED,
     reasons::store_error,
     revocation::{self, ATTEMPTS_MAX, RevocationId, SubjectRevocation, contention},
 };
@@ -78,6 +78,7 @@ impl LoginAttempt<'_> {
     /// The account and its version. Fails if the name or the password is wrong.
     pub(super) async fn check(
         self,
+        settings: &AuthSettings,
         password: String,
         subject_generation: u64,
     ) -> Result<(CheckedAccount, AccountVersion)> {
@@ -89,7 +90,7 @@ impl LoginAttempt<'_> {
             actor.attempt("login", name);
         }
         if is_right {
-            Actor::identify(name);
+            Actor::identify(&settings.user_id_of_account(name));
         }
 
         let stored = stored.filter(|_| is_right);

@@ -108,7 +108,7 @@ impl Logins {
         self.count_attempt(&attempt_key(name, address))?;
         let attempt = self.accounts.begin_login(name).await?;
         let subject = self.revocations.subject_generation(name).await?;
-        let (account, version) = attempt.check(password, subject).await?;
+        let (account, version) = attempt.check(settings, password, subject).await?;
         let session = self.sessions.start(name, version, login.refresh_ttl);
         let session = session.await.map_err(store_error)?;
         issue(settings, login, &account, generation, session)
@@ -131,7 +131,7 @@ impl Logins {
         // An attempt counts until it has succeeded, so concurrent ones would exceed the limit.
         let _guard = self.attempt_lock(&key).lock().await;
         self.count_attempt(&key)?;
-        let (account, _version) = attempt.check(password, subject).await?;
+        let (account, _version) = attempt.check(settings, password, subject).await?;
         self.attempts.charge(&key, -1.0);
         Ok((
             sign(settings, &account, generation, subject, ttl, None)?,

@@ -26,6 +26,21 @@ pub(crate) struct Issuer {
     /// Whether a team's application signs the tokens for its own users. They need no `iss`, and grant
     /// no scope. Catena neither signs with its keys nor publishes them.
     pub(crate) is_application: bool,
+    /// Whether the ids of its users are their subjects, without a prefix. That holds for one issuer's name.
+    pub(crate) has_plain_subjects: bool,
+    /// The names of all issuers. Empty if there is only one name, so that no subject needs a prefix.
+    pub(crate) all_names: Vec<String>,
+}
+
+/// `ISSUER|SUBJECT`.
+pub(crate) fn with_prefix(issuer: &str, subject: &str) -> String {
+    format!("{issuer}|{subject}")
+}
+
+/// Whether a text begins with `ISSUER|`. Case is ignored, as many databases do.
+pub(super) fn has_prefix(text: &str, issuer: &str) -> bool {
+    text.split_at_checked(issuer.len())
+        .is_some_and(|(start, rest)| start.eq_ignore_ascii_case(issuer) && rest.starts_with('|'))
 }
 
 /// The claims that the tokens of an issuer have in place of the usual ones.
@@ -170,6 +185,8 @@ impl<'de> Deserialize<'de> for Issuer {
             token_header: fields.token_header,
             is_catena: false,
             is_application: fields.application,
+            has_plain_subjects: true,
+            all_names: Vec::new(),
             claim_names: ClaimNames {
                 audience: fields.audience_claim,
                 subject: fields.subject_claim,
@@ -185,6 +202,20 @@ impl Issuer {
         self.keys
             .iter()
             .find(|key| key.signing.is_some() && !self.is_application)
+    }
+
+    /// The id of a user, which no subject of another issuer has.
+    pub(crate) fn user_id(&self, subject: &str) -> String {
+        if self.has_plain_subjects && !self.imitates_prefix(subject) {
+            subject.to_owned()
+        } else {
+            with_prefix(&self.name, subject)
+        }
+    }
+
+    /// Whether a subject begins like an id with a prefix. It then needs a prefix itself.
+    pub(crate) fn imitates_prefix(&self, subject: &str) -> bool {
+        self.all_names.iter().any(|name| has_prefix(subject, name))
     }
 
     /// Whether a token with this claim `iss` can be of this issuer. A missing claim is empty.

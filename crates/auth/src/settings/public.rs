@@ -25,10 +25,18 @@ impl AuthSettings {
             return Err(refusal("a JWKS URL needs exactly one issuer with `keys`"));
         }
 
+        // The first issuer is the default, and needs no setting.
+        let mut numbered = issuers.clone().enumerate();
+        let plain = numbered.find(|(_, issuer)| issuer.has_plain_subjects);
+        let chosen = plain.filter(|(position, _)| *position > 0);
+
         let issuers = issuers.map(|issuer| public_issuer(issuer, jwks_url));
         let issuers: Vec<_> = issuers.collect::<Result<_>>()?;
         let mut table = json!({"issuers": issuers, "access": self.access.to_settings()});
         table["manage-users"] = json!(self.user_managers);
+        if let Some((_, issuer)) = chosen {
+            table["plain-subjects"] = json!(issuer.name);
+        }
 
         let checked = serde_json::from_value::<Self>(table.clone());
         checked.map_err(|error| refusal(&error.to_string()))?;
@@ -139,6 +147,20 @@ mod tests {
         assert!(one.public_file(Some("shop.example.com")).is_err());
         let two = settings(&["one", "two"], "ES256", &key);
         assert!(two.public_file(Some(url)).is_err());
+    }
+
+    #[test]
+    fn public_settings_keep_the_choice_of_plain_subjects() {
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
+        let keys = json!([{"id": "1", "algorithm": "ES256", "key": key.serialize_pem()}]);
+        let issuers =
+            ["one", "two"].map(|name| json!({"issuer": name, "audience": "shop", "keys": keys}));
+        let table = json!({"issuers": issuers, "plain-subjects": "two"});
+        let private: AuthSettings = serde_json::from_value(table).unwrap();
+
+        let public = read(&private.public_file(None).unwrap());
+        assert_eq!(public.issuers[0].user_id("ann"), "one|ann");
+        assert_eq!(public.issuers[1].user_id("ann"), "ann");
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl Conversation for Chat {
     fn parse(&self, text: &str) -> Result<Option<Message>, String> {
         let mut message = json::parse(text)?;
         if let Some(sender) = &self.sender {
-            sender.subject().clone_into(&mut message.from);
+            sender.user_id().clone_into(&mut message.from);
         }
         Ok(Some(message))
     }

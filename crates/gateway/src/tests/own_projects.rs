@@ -227,6 +227,37 @@ async fn tokens_of_an_application_grant_no_scope_and_its_key_signs_nothing() {
     assert_eq!(own.unwrap().issuer(), "test");
 }
 
+/// T2.
+#[tokio::test]
+async fn customer_and_account_with_one_name_are_different_users() {
+    let gateway = start(json!({"from-token": {"title": "sub"}})).await;
+    let authenticator = gateway.app.authenticator().unwrap();
+    let customer = |name| format!("Bearer {}", token(json!({"user_id": name})));
+
+    for (token, user_id, in_shop) in [
+        (customer("ann"), "ann", "todo|ann"),
+        (customer("test|ann"), "todo|test|ann", "todo|test|ann"),
+        (gateway.log_in("ann", &[]).await, "test|ann", "ann"),
+        (
+            gateway.log_in("todo|ann", &[]).await,
+            "test|todo|ann",
+            "test|todo|ann",
+        ),
+    ] {
+        let (_, echoed) = post(&gateway, "/tasks", &token, "{}").await;
+        assert_eq!(echoed["data"]["title"], user_id);
+
+        let token = token.trim_start_matches("Bearer ");
+        let identity = authenticator.verify(token).await.unwrap();
+        let mut headers = HeaderMap::new();
+        identity.set_headers(&mut headers);
+        assert_eq!(headers["x-user-id"], user_id);
+
+        let is_first = authenticator.is_of_first_issuer(&identity).unwrap();
+        assert_eq!(identity.user_id_as(is_first), in_shop);
+    }
+}
+
 #[test]
 fn settings_that_cannot_work_are_refused() {
     for (key, value, expected) in [

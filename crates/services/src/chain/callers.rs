@@ -42,9 +42,8 @@ impl Callers {
         }
 
         let own = match sender {
-            // Two issuers can have the same subject.
-            Some((identity, false)) => format!("{}|{}", identity.issuer(), identity.subject()),
-            Some((identity, true)) => identity.subject().to_owned(),
+            // Stored orders have these names, so `plain-subjects` must not change them.
+            Some((identity, is_first)) => identity.user_id_as(is_first),
             None => GUEST.to_owned(),
         };
         let user = match named.is_empty() || named == own {

@@ -79,7 +79,7 @@ impl ChatRpc for ChatService {
         let sender = request.extensions().get::<Identity>().cloned();
         let input = request.into_inner().map_ok(move |mut message| {
             if let Some(sender) = &sender {
-                sender.subject().clone_into(&mut message.from);
+                sender.user_id().clone_into(&mut message.from);
             }
             message
         });
