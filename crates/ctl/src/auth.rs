@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use catena_app::{
     AuthSource,
     auth::{self, Account, Accounts, AuthSettings, ProgramTokens},
@@ -61,6 +61,9 @@ pub(crate) enum Command {
         /// A scope of the account, such as `admin`; can be repeated, or be a list with commas
         #[arg(long = "scope", value_name = "SCOPE")]
         scopes: Vec<String>,
+        /// Accept the name of a deleted account, and so take over its orders and other data
+        #[arg(long)]
+        reuse_name: bool,
     },
     /// List the accounts and their scopes
     Ls,
@@ -79,6 +82,9 @@ pub(crate) enum Command {
         /// How long the token is valid
         #[arg(long, value_name = "TIME", default_value = "24h", value_parser = catena_text::duration)]
         ttl: Duration,
+        /// Accept the name of a deleted account, and so take over its orders and other data
+        #[arg(long)]
+        reuse_name: bool,
         #[command(flatten)]
         source: Source,
     },
@@ -187,12 +193,19 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
     let tokens = ProgramTokens::new(kv.clone(), namespace);
     match command {
         Command::Init { .. } => {}
-        Command::Put { name, scopes } => {
+        Command::Put {
+            name,
+            scopes,
+            reuse_name,
+        } => {
             ensure!(!name.trim().is_empty(), "the name must not be empty");
             ensure!(
                 name.chars().count() <= NAME_CHARS_MAX,
                 "the name is longer than {NAME_CHARS_MAX} characters, so it could not log in"
             );
+            if !reuse_name && accounts.is_deleted(&name).await.map_err(with_causes)? {
+                return Err(deleted_name(&name));
+            }
             let scopes = split_scopes(&scopes);
             let account = Account { name, scopes };
             accounts
@@ -222,13 +235,21 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
             subject,
             scopes,
             ttl,
+            reuse_name,
             source,
         } => {
             ensure!(ttl.as_secs() > 0, "--ttl must be at least 1s");
             let settings = source.read(kv.clone(), namespace).await?;
             let scopes = split_scopes(&scopes);
+            let is_deleted = timeout(LISTING_TIMEOUT / 2, accounts.is_deleted(&subject));
             let signed = tokens.sign(&settings, &subject, &scopes, ttl);
-            let token = match timeout(LISTING_TIMEOUT / 2, signed).await {
+            let (is_deleted, signed) =
+                tokio::join!(is_deleted, timeout(LISTING_TIMEOUT / 2, signed));
+            if !reuse_name && matches!(is_deleted, Ok(Ok(true))) {
+                return Err(deleted_name(&subject));
+            }
+
+            let token = match signed {
                 Ok(Ok(token)) => token,
                 // Tokens are also signed before the store runs.
                 _ => settings.sign(&subject, &scopes, ttl).map_err(with_causes)?,
@@ -267,6 +288,13 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
         }
     }
     Ok(())
+}
+
+fn deleted_name(name: &str) -> anyhow::Error {
+    anyhow!(
+        "{name:?} is the name of a deleted account, and services may still keep its orders and other \
+         data: choose another name, or add --reuse-name to take that data over"
+    )
 }
 
 /// Returns whether the token is listed. A failure is only a warning, because tokens are also signed before the store runs.

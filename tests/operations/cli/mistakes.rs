@@ -29,6 +29,38 @@ pub(crate) fn revision(json: &str) -> i64 {
     response["header"]["revision"].as_i64().unwrap()
 }
 
+/// T2.
+#[test]
+fn name_of_a_deleted_account_needs_a_flag() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let _member = member.start(&[]);
+    fs::write(dir.path().join("password"), "secret").unwrap();
+    let with_password = |line: &str| {
+        let mut command = command(&member, dir.path(), line);
+        command.stdin(fs::File::open(dir.path().join("password")).unwrap());
+        command.output().unwrap()
+    };
+
+    for (line, is_accepted) in [
+        ("ctl auth init auth.yaml", true),
+        ("ctl auth revoke --subject ann", true),
+        ("ctl auth put ann", true),
+        ("ctl auth put ann", true),
+        ("ctl auth rm ann", true),
+        ("ctl auth put ann", false),
+        ("ctl auth token ann --auth auth.yaml", false),
+        ("ctl auth token ann --auth auth.yaml --reuse-name", true),
+        ("ctl auth put ann --reuse-name", true),
+        ("ctl auth put ann", true),
+    ] {
+        let output = with_password(line);
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.success(), is_accepted, "{line}: {errors}");
+        assert_eq!(errors.contains("add --reuse-name"), !is_accepted, "{line}");
+    }
+}
+
 /// Y7.
 #[test]
 fn deletion_of_all_keys_is_undone() {

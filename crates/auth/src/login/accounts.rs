@@ -146,6 +146,15 @@ impl Accounts {
         self.replace(name, None).await
     }
 
+    /// Whether an account with this name was deleted, and has not been created again. A new account
+    /// would get the data that services keep under the name.
+    pub async fn is_deleted(&self, name: &str) -> Result<bool> {
+        // The revocation of a deleted account stays for ever.
+        let id = RevocationId::of_account(name);
+        let generation = id.stored_generation(&*self.kv, &self.revocations).await;
+        Ok(generation.map_err(store_error)? > 0 && self.find(name).await?.is_none())
+    }
+
     /// Like [`put`](Self::put), with the value of the account's key in a backup.
     #[doc(hidden)]
     pub async fn recover(&self, name: &str, value: &[u8]) -> Result<()> {
