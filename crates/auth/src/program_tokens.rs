@@ -158,13 +158,14 @@ impl ProgramTokens {
         let listed = self.list(Some(subject)).await?;
         // A revocation by id depends on no clock, and processes of 0.4.0 follow it too.
         for token in &listed {
-            let revoked = revocation::put(kv, prefix, token.revocation_id(), token.ttl());
+            let owner = Some(subject.to_owned());
+            let revoked = revocation::put(kv, prefix, token.revocation_id(), owner, token.ttl());
             revoked.await.map_err(store_error)?;
         }
 
         let id = RevocationId::of_subject(subject);
         for _ in 0..ATTEMPTS_MAX {
-            let revocation = SubjectRevocation::prepare(kv, prefix, id, 0).await;
+            let revocation = SubjectRevocation::prepare(kv, prefix, id, subject, 0).await;
             let written = revocation
                 .map_err(store_error)?
                 .commit(kv, TxnRequest::default());

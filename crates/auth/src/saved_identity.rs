@@ -82,7 +82,7 @@ impl Authenticator {
 
         let token = RevocableToken::new(saved.token_id, saved.session_id, saved.subject_stamps);
         for stamp in token.stamps() {
-            if self.revocations().is_stored(stamp).await? {
+            if self.revocations().is_revoked(stamp).await? {
                 return Err(Error::of(&TOKEN_INVALID).with_source("the token was revoked"));
             }
         }

@@ -9,7 +9,9 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use catena_app::auth::{AUTH_NOT_READY, Accounts, Authenticator, ProgramTokens, TOKEN_INVALID};
+use catena_app::auth::{
+    AUTH_NOT_READY, Account, Accounts, Authenticator, ProgramTokens, TOKEN_INVALID,
+};
 use catena_client::{Remote, request};
 use framework::{Cluster, Setup, Target, wait_until};
 use futures_util::FutureExt;
@@ -89,14 +91,20 @@ async fn exactly_the_tokens_after_the_last_revocation_work_whatever_the_clocks_s
     let gateway = TestGateway::with_authentication().await;
     let settings = gateway.set_access(json!([]));
     let kv = gateway.app.kv();
-    let programs = ProgramTokens::new(kv.clone(), "default");
+    // A running process would undo the rewrite, so this is not the gateway's namespace.
+    let programs = ProgramTokens::new(kv.clone(), "clocks");
     // A new process has read all revocations, and has counted no logins.
     let process = || {
-        let process = Authenticator::new(kv.clone(), "default");
+        let process = Authenticator::new(kv.clone(), "clocks");
         process.apply(settings.clone());
         process
     };
-    gateway.log_in("bob", &[]).await;
+    let bob = Account {
+        name: "bob".to_owned(),
+        scopes: Vec::new(),
+    };
+    let accounts = Accounts::new(kv.clone(), "clocks");
+    accounts.put(&bob, "secret".to_owned()).await.unwrap();
 
     let mut random = StdRng::seed_from_u64(1);
     let mut generation = 0;
@@ -117,9 +125,10 @@ async fn exactly_the_tokens_after_the_last_revocation_work_whatever_the_clocks_s
             );
         }
 
+        drop(running);
         programs.revoke_subject("bob").await.unwrap();
         generation += random.random_range(500_000_000_000..1_000_000_000_000_u64);
-        let all = request::get_prefix("/auth/v1/default/revoked/");
+        let all = request::get_prefix("/auth/v1/clocks/revoked/");
         let revocations = kv.range(all).await.unwrap().kvs;
         let last = revocations
             .iter()

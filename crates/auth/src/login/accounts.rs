@@ -68,6 +68,24 @@ pub(super) struct CheckedAccount {
     pub(super) generation: Option<u64>,
 }
 
+impl CheckedAccount {
+    /// Whether the account has the change with this generation. A restore can bring back an earlier state.
+    pub(super) fn is_current(&self, last_change: u64) -> bool {
+        self.generation.is_none_or(|own| own >= last_change)
+    }
+
+    /// Fails if the account's tokens would be revoked from the start.
+    pub(super) fn check_is_current(&self, last_change: u64) -> Result<()> {
+        if self.is_current(last_change) {
+            return Ok(());
+        }
+        Err(Error::of(&LOGIN_FAILED).with_source(
+            "the store has the account as it was before its last change or its deletion: repeat \
+             `catena ctl auth put` or `rm`",
+        ))
+    }
+}
+
 /// The name in an attempt to log in, with its account if that exists.
 pub(super) struct LoginAttempt<'a> {
     name: &'a str,
@@ -196,7 +214,8 @@ impl Accounts {
         let generation = old.and_then(|old| old.generation).unwrap_or_default();
 
         let id = RevocationId::of_account(name);
-        let revocation = SubjectRevocation::prepare(kv, &self.revocations, id, generation).await?;
+        let revocation =
+            SubjectRevocation::prepare(kv, &self.revocations, id, name, generation).await?;
         let change = match new {
             Some(new) => {
                 new.generation = Some(revocation.generation);

@@ -87,8 +87,8 @@ impl Logins {
         Ok(())
     }
 
-    /// The generation for an account that has none stored. Call it before the account is read, so that a
-    /// change in between revokes the token.
+    /// The generation of an account's last change. An account that has none stored gets it. Call it
+    /// before the account is read, so that a change in between revokes the token.
     fn default_generation(&self, name: &str) -> u64 {
         self.revocations
             .revoked_ids()
@@ -109,6 +109,7 @@ impl Logins {
         let attempt = self.accounts.begin_login(name).await?;
         let subject = self.revocations.subject_generation(name).await?;
         let (account, version) = attempt.check(settings, password, subject).await?;
+        account.check_is_current(generation)?;
         let session = self.sessions.start(name, version, login.refresh_ttl);
         let session = session.await.map_err(store_error)?;
         issue(settings, login, &account, generation, session)
@@ -132,6 +133,7 @@ impl Logins {
         let _guard = self.attempt_lock(&key).lock().await;
         self.count_attempt(&key)?;
         let (account, _version) = attempt.check(settings, password, subject).await?;
+        account.check_is_current(generation)?;
         self.attempts.charge(&key, -1.0);
         Ok((
             sign(settings, &account, generation, subject, ttl, None)?,
@@ -160,7 +162,7 @@ impl Logins {
         stamps.push(RevocationId::of_subject(&session.subject).at(at_login));
 
         for stamp in stamps {
-            if self.revocations.is_stored(stamp).await? {
+            if self.revocations.is_revoked(stamp).await? {
                 self.end_session(settings, login, &session.id).await?;
                 return Err(Error::of(&TOKEN_INVALID).with_source("the session has ended"));
             }
@@ -169,7 +171,8 @@ impl Logins {
         let generation = self.default_generation(&session.subject);
         let accounts = &self.accounts;
         let account = accounts.find_unchanged(&session.subject, &session.account);
-        let Some(account) = account.await? else {
+        let account = account.await?;
+        let Some(account) = account.filter(|account| account.is_current(generation)) else {
             self.end_session(settings, login, &session.id).await?;
             return Err(
                 Error::of(&TOKEN_INVALID).with_source("the account was deleted or replaced")

@@ -51,7 +51,7 @@ pub async fn revoke(
     // The revocation outlives the copies of the session in other regions.
     let ttl = Duration::from_secs(ttl_secs)
         .saturating_add(session.as_ref().map_or(Duration::ZERO, |(_, ttl)| *ttl));
-    revocation::put(kv, &revocation::prefix(namespace), id, ttl)
+    revocation::put(kv, &revocation::prefix(namespace), id, claims.sub(), ttl)
         .await
         .map_err(store_error)?;
     match session {

@@ -164,6 +164,7 @@ mod tests {
     use tonic::{Code, Status};
 
     use super::*;
+    use crate::revocation::Revocation;
     use crate::revocation::RevocationId;
 
     const STEP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -193,7 +194,7 @@ mod tests {
     async fn last_frame(mut body: Body, revoked: &RevokedIds) -> Result<Frame<Bytes>, axum::Error> {
         let revoke = async {
             tokio::task::yield_now().await;
-            revoked.insert(id(), 1);
+            revoked.insert(id(), Revocation::parse(b""));
         };
         let frame = timeout(STEP_TIMEOUT, body.frame());
         let (frame, ()) = tokio::join!(frame, revoke);
@@ -227,7 +228,7 @@ mod tests {
         let response = Response::new(Body::from_stream(frames));
         let mut body = end_when_revoked(response, &token(), &revoked).into_body();
         assert!(body.frame().await.unwrap().is_ok());
-        revoked.insert(id(), 1);
+        revoked.insert(id(), Revocation::parse(b""));
         assert!(body.frame().await.unwrap().is_err());
     }
 
@@ -241,7 +242,7 @@ mod tests {
             }
             let mut body = end_when_revoked(response, &token(), &revoked).into_body();
             assert_eq!(body.size_hint().exact(), Some(1));
-            revoked.insert(id(), 1);
+            revoked.insert(id(), Revocation::parse(b""));
             assert_eq!(body.frame().await.unwrap().is_err(), is_streamed);
         }
     }
@@ -258,7 +259,7 @@ mod tests {
             let revoke = async {
                 sleep(REVOCATION_DELAY / 2).await;
                 if is_revoked {
-                    revoked.insert(id(), 1);
+                    revoked.insert(id(), Revocation::parse(b""));
                 }
             };
             let (frame, ()) = tokio::join!(body.frame(), revoke);

@@ -10,7 +10,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     RevocationId, RevokedIds, Stamp,
-    store::{ALL_GENERATIONS, prefix, put},
+    store::{prefix, put},
     watcher::RevocationWatcher,
 };
 use crate::{AUTH_NOT_READY, reasons::store_error};
@@ -71,30 +71,29 @@ impl Revocations {
         &self.revoked
     }
 
-    /// Reads from the store whether an id is revoked. This does not depend on the copy in memory,
-    /// which is empty until the revocations are first read.
-    pub(crate) async fn is_stored(&self, stamp: Stamp) -> Result<bool> {
-        stamp
-            .is_revoked(&*self.kv, &self.prefix)
-            .await
-            .map_err(store_error)
+    /// Whether a token is revoked. It reads the store, because the copy in memory can be behind.
+    pub(crate) async fn is_revoked(&self, stamp: Stamp) -> Result<bool> {
+        Ok(stamp.generation < self.generation(stamp.id).await?)
     }
 
-    /// Reads from the store the lowest generation that is not revoked for a subject.
+    /// The lowest generation that is not revoked for a subject.
     pub(crate) async fn subject_generation(&self, subject: &str) -> Result<u64> {
-        let id = RevocationId::of_subject(subject);
-        id.stored_generation(&*self.kv, &self.prefix)
-            .await
-            .map_err(store_error)
+        self.generation(RevocationId::of_subject(subject)).await
+    }
+
+    /// The generation in the store, or the one in memory if the store has lost it.
+    async fn generation(&self, id: RevocationId) -> Result<u64> {
+        let stored = id.stored_generation(&*self.kv, &self.prefix).await;
+        Ok(stored
+            .map_err(store_error)?
+            .max(self.revoked.generation(id)))
     }
 
     /// Revokes a token or a session for at least `ttl`. Its tokens must expire within this time.
     pub(crate) async fn add(&self, id: RevocationId, ttl: Duration) -> Result<()> {
-        put(&*self.kv, &self.prefix, id, ttl)
-            .await
-            .map_err(store_error)?;
+        let revocation = put(&*self.kv, &self.prefix, id, None, ttl).await;
         // This process refuses the tokens at once, before it receives the event.
-        self.revoked.insert(id, ALL_GENERATIONS);
+        self.revoked.insert(id, revocation.map_err(store_error)?);
         Ok(())
     }
 }

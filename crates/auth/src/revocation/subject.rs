@@ -20,11 +20,10 @@ use catena_client::{
     request::{self, Operation},
 };
 use catena_middleware::{Error, reasons};
-use serde_json::json;
 
 use super::{
     RevocationId,
-    store::{self, STORED_FOR_MAX},
+    store::{self, Revocation, STORED_FOR_MAX},
 };
 use crate::clock::now_ms;
 
@@ -39,6 +38,7 @@ pub(crate) fn contention() -> Error {
 /// The next revocation for an id, which is not written yet.
 pub(crate) struct SubjectRevocation {
     key: String,
+    subject: String,
     pub(crate) generation: u64,
     /// The revision and the lease of the stored revocation.
     stored: Option<(i64, i64)>,
@@ -50,6 +50,7 @@ impl SubjectRevocation {
         kv: &dyn Kv,
         prefix: &str,
         id: RevocationId,
+        subject: &str,
         above: u64,
     ) -> Result<Self> {
         let key = store::key(prefix, id);
@@ -58,6 +59,7 @@ impl SubjectRevocation {
         let previous = stored.as_ref().map_or(0, |kv| store::generation(&kv.value));
         Ok(Self {
             key,
+            subject: subject.to_owned(),
             generation: previous.max(above).max(now_ms()).saturating_add(1),
             stored: stored.map(|kv| (kv.mod_revision, kv.lease)),
         })
@@ -71,10 +73,14 @@ impl SubjectRevocation {
             None => (0, store::grant(kv, STORED_FOR_MAX).await?),
         };
 
-        let value = json!({ "generation": self.generation }).to_string();
+        let revocation = Revocation {
+            generation: self.generation,
+            expires: None,
+            subject: Some(self.subject),
+        };
         let put = PutRequest {
             lease,
-            ..request::put(self.key.clone(), value)
+            ..request::put(self.key.clone(), revocation.to_value())
         };
         txn.compare.push(request::modified_at(self.key, revision));
         txn.success.push(put.op());

@@ -1,6 +1,7 @@
 //! The task that copies the revocations from the store into memory, and into a cache file.
 
 use std::{
+    collections::HashMap,
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -20,7 +21,7 @@ use tokio::{sync::Notify, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use super::{RevocationId, RevokedIds, revoked_ids::Generations, store::generation};
+use super::{Revocation, RevocationId, RevokedIds, write_back};
 
 /// Pauses before the revocations are read again after a failure.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
@@ -63,7 +64,9 @@ impl RevocationWatcher {
         self.read_without_quorum().await;
         self.changed.notify_one();
         let saving = keep_saved(cache_file, self.revoked.clone(), self.changed.clone());
-        tokio::join!(saving, follow(&mut self, BACKOFF));
+        let writing_back =
+            write_back::run(self.kv.clone(), self.prefix.clone(), self.revoked.clone());
+        tokio::join!(saving, writing_back, follow(&mut self, BACKOFF));
     }
 
     async fn load(&self, path: &Path) -> io::Result<()> {
@@ -71,7 +74,7 @@ impl RevocationWatcher {
         let bytes = spawn_blocking(move || std::fs::read(path)).await??;
         let content: CacheContent = serde_json::from_slice(&bytes)?;
         self.revoked
-            .merge(content.generations.into_iter().collect());
+            .load_cached(content.generations.into_iter().collect());
         Ok(())
     }
 
@@ -86,7 +89,7 @@ impl RevocationWatcher {
         let mut reported = None;
         loop {
             let error = match self.kv.range(request.clone()).await {
-                Ok(response) => return self.revoked.merge(self.generations(&response)),
+                Ok(response) => return self.revoked.merge(self.revocations(&response)),
                 Err(error) => error,
             };
             let kind = Some(std::mem::discriminant(&error));
@@ -102,22 +105,21 @@ impl RevocationWatcher {
         }
     }
 
-    /// Replaces the copy in memory, and returns the revision of the store.
+    /// Updates the copy in memory, and returns the revision of the store.
     async fn read(&self) -> Result<i64> {
-        let previous = self.revoked.snapshot();
         let response = self
             .kv
             .range(request::get_prefix(self.prefix.clone()))
             .await?;
-        self.revoked.replace(self.generations(&response), &previous);
+        self.revoked.synchronize(self.revocations(&response));
         self.changed.notify_one();
         Ok(response.header.unwrap_or_default().revision)
     }
 
-    fn generations(&self, response: &RangeResponse) -> Generations {
+    fn revocations(&self, response: &RangeResponse) -> HashMap<RevocationId, Revocation> {
         let entries = response.kvs.iter().map(|kv| kv.view());
         entries
-            .filter_map(|kv| Some((self.parse(&kv.key)?, generation(&kv.value))))
+            .filter_map(|kv| Some((self.parse(&kv.key)?, Revocation::parse(&kv.value))))
             .collect()
     }
 
@@ -148,8 +150,8 @@ impl Follower for RevocationWatcher {
                 continue;
             };
             match event.kind() {
-                EventType::Put => self.revoked.insert(id, generation(&kv.value)),
-                EventType::Delete => self.revoked.remove(id),
+                EventType::Put => self.revoked.insert(id, Revocation::parse(&kv.value)),
+                EventType::Delete => self.revoked.deleted(id),
             }
         }
         self.changed.notify_one();

@@ -6,6 +6,7 @@
 //! - [`step_order`]: the order of the steps, for each kind of target;
 //! - [`access_rules`]: which requests need a token, and with which scopes;
 //! - [`rule_bypasses`]: other spellings of a request, other paths of an operation, proxies;
+//! - [`revocations`]: revoked tokens after a deletion of keys, or a restore;
 //! - [`restrictions`]: generated routes and access rules, against a model;
 //! - [`warnings`]: rules that cover less than they seem to;
 //! - [`survey`]: the list of routes with their states;
@@ -44,6 +45,7 @@ mod policies;
 mod reference;
 mod request_table;
 mod restrictions;
+mod revocations;
 mod rule_bypasses;
 mod sites;
 mod step_order;
