@@ -10,6 +10,7 @@
 //! | how a request runs after its client has gone | [`SavedIdentity`] |
 //! | how a token is revoked | [`revoke`], and `revocation/mod.rs` for the mechanism |
 //! | how a change of an account revokes its tokens | `revocation/subject.rs` |
+//! | which access a restore brings back | `revival.rs` |
 //! | how a revocation ends open streams | `revocation/revocable_response.rs` |
 //!
 //! ```text
@@ -37,6 +38,7 @@ mod program_tokens;
 mod reasons;
 mod remote_keys;
 mod requirement;
+mod revival;
 mod revocation;
 mod saved_identity;
 mod settings;
@@ -60,5 +62,7 @@ pub use reasons::{
 };
 #[doc(hidden)]
 pub use requirement::{BuiltInRoute, PublicChallenge, Requirement, RouteReadsToken};
+#[doc(hidden)]
+pub use revival::Revival;
 pub use saved_identity::SavedIdentity;
 pub use settings::AuthSettings;

@@ -39,7 +39,7 @@ pub struct ProgramToken {
 }
 
 impl ProgramToken {
-    fn revocation_id(&self) -> RevocationId {
+    pub(crate) fn revocation_id(&self) -> RevocationId {
         RevocationId::new("jti", &self.issuer, &self.id)
     }
 

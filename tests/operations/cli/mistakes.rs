@@ -61,6 +61,64 @@ fn name_of_a_deleted_account_needs_a_flag() {
     }
 }
 
+/// T4.
+#[test]
+fn restore_names_the_access_that_returns() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::new(dir.path(), "a");
+    let run = |line: &str| succeed(&mut command(&member, dir.path(), line));
+    let [client_url, peer_url] =
+        [member.client_port, member.peer_port].map(|port| format!("http://127.0.0.1:{port}"));
+    let settings = format!(
+        "backup --registry embedded --state-dir state --listen-client-urls {client_url} \
+         --advertise-client-urls {client_url} --listen-peer-urls {peer_url} \
+         --initial-advertise-peer-urls {peer_url} --initial-cluster default={peer_url} \
+         --backup-listen 127.0.0.1:0 --backup-interval off --backup-reserve 1MiB"
+    );
+    let on_machine = |line: &str| {
+        let mut command = command(&member, dir.path(), &format!("{line} {settings}"));
+        command.env_remove("CATENA_ENDPOINTS");
+        command
+    };
+    let restore = || {
+        let restored = output(&mut on_machine("backup restore monday.tar.gz"));
+        assert!(restored.status.success(), "{}", stderr(&restored));
+        stderr(&restored)
+    };
+
+    let mut services = RunningProgram::start(&mut on_machine("run"));
+    wait_until("the backup service runs", || {
+        let listed = output(&mut command(
+            &member,
+            dir.path(),
+            "etcdctl get /observe/v1/ --prefix",
+        ));
+        String::from_utf8_lossy(&listed.stdout).contains("/instances/")
+    });
+    run(r#"etcdctl put /auth/v1/default/accounts/mallory {"password":"","scopes":[]}"#);
+    run("ctl auth revoke --subject earlier");
+    run("backup monday.tar.gz");
+    run("ctl auth rm mallory");
+    run("ctl auth revoke --subject contractor");
+    services.signal("TERM");
+    services.wait();
+
+    let warning = restore();
+    for expected in [
+        "ctl auth rm mallory",
+        "ctl auth revoke --subject contractor",
+    ] {
+        assert!(warning.contains(expected), "{warning}");
+    }
+    assert!(!warning.contains("earlier"), "{warning}");
+
+    for file in fs::read_dir(dir.path().join("state/data/member/snap")).unwrap() {
+        fs::write(file.unwrap().path(), "damaged").unwrap();
+    }
+    let warning = restore();
+    assert!(warning.contains("the old data cannot be read"), "{warning}");
+}
+
 /// Y7.
 #[test]
 fn deletion_of_all_keys_is_undone() {

@@ -48,11 +48,11 @@ impl RevocationId {
     }
 
     /// The last part of its key in the store.
-    pub(super) fn to_key(self) -> String {
+    pub(crate) fn to_key(self) -> String {
         BASE64_URL_SAFE_NO_PAD.encode(self.0)
     }
 
-    pub(super) fn from_key(text: &[u8]) -> Option<Self> {
+    pub(crate) fn from_key(text: &[u8]) -> Option<Self> {
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok()?;
         bytes.try_into().ok().map(Self)
     }

@@ -28,6 +28,7 @@ use tempfile::TempDir;
 use super::{
     inspect::make_plan,
     plan::{Backup, Plan},
+    revived,
 };
 use crate::{
     archive::{Manifest, STORE_FILE},
@@ -40,11 +41,6 @@ use crate::{
 /// The collector's keys that name the old machines, below its namespace. Its list of expected services stays, so that a service
 /// that nobody starts again raises an alert.
 const OF_MACHINES: [&str; 3] = ["backups/", "collectors/", "alerts/incidents"];
-
-const ACCESS_RETURNS: &str = "warning: access that was ended after this backup returns, such as deleted \
-    accounts and users, old passwords and revoked tokens: end it again. If the machines have kept their \
-    audit logs, `catena ctl audit --since TIME` lists those changes. The access tokens of newer accounts \
-    work until they expire, or until `catena ctl auth revoke --subject NAME`";
 
 const IDS_GROW: &str = "new users in a restored store or SQLite file get ids of 11 digits or more, which no \
     lost user has had";
@@ -134,7 +130,7 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
     if let Some(member) = member {
         let token = token(&manifest);
         let recovery = Recovery::new(member, &token, manifest.revision, options.attempt)?;
-        restore_member(recovery, first, work.path(), member_lock).await?;
+        restore_member(recovery, first, work.path(), manifest.revision, member_lock).await?;
     }
     replace_files(&plan, &staged)?;
 
@@ -162,11 +158,12 @@ fn resolved_databases(machine: &Machine<'_>) -> io::Result<Vec<Configured>> {
     Ok(configured)
 }
 
-/// `work` has the unpacked backup.
+/// `work` has the unpacked backup, whose store is at `revision`.
 pub(super) async fn restore_member(
     recovery: Recovery,
     data_dir: &Path,
     work: &Path,
+    revision: i64,
     lock: Option<File>,
 ) -> Result<()> {
     let id = recovery.cluster_id();
@@ -181,8 +178,8 @@ pub(super) async fn restore_member(
         "restored the member in {data_dir}; the cluster's id is {id:x}, which must be the same on \
          all machines"
     ));
-    print_to_stderr(ACCESS_RETURNS);
     old.iter().for_each(|path| print_old(path));
+    revived::warn(&old, &work.join(STORE_FILE), revision);
     Ok(())
 }
 

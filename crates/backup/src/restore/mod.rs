@@ -1,11 +1,12 @@
 //! `catena backup restore`: `inspect.rs` reads the databases, `plan.rs` decides what happens to each
-//! of them, and `command.rs` does it.
+//! of them, and `command.rs` does it. `revived.rs` names the access that returns.
 
 mod command;
 mod inspect;
 mod plan;
 mod pod;
 mod refusal;
+mod revived;
 #[cfg(test)]
 mod tests;
 

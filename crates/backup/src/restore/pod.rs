@@ -153,7 +153,7 @@ impl Pod {
         retire_cluster(&self.set, recovery.cluster_id()).await?;
 
         let first_revision = recovery.first_revision();
-        restore_member(recovery, &dir, work.path(), lock).await?;
+        restore_member(recovery, &dir, work.path(), manifest.revision, lock).await?;
         self.report(&first_revision.to_string()).await
     }
 

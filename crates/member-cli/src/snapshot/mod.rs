@@ -8,6 +8,7 @@ mod hashkv;
 mod input;
 mod output;
 mod recovery;
+mod replaced;
 mod restore;
 mod status;
 
@@ -18,4 +19,5 @@ pub(crate) use data_dir::open_engine;
 pub use data_dir::stored_engine;
 pub use filter::Discard;
 pub use recovery::{Recovery, keys, lock_member, verify};
+pub use replaced::ReplacedData;
 pub use restore::RestoreOptions;

@@ -190,7 +190,7 @@ impl Recovery {
 }
 
 /// The command may run as root, and the member as the user who owns `dir`.
-fn give_files_to_owner(dir: &Path) -> io::Result<()> {
+pub(super) fn give_files_to_owner(dir: &Path) -> io::Result<()> {
     if !geteuid().is_root() {
         return Ok(());
     }
