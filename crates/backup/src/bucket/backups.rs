@@ -12,7 +12,7 @@ use catena_key_roots::backup_secret;
 use catena_util::hex;
 use ring::digest::{SHA256, digest};
 
-use super::{Address, encryption, s3::Client};
+use super::{Address, Recipients, encryption, s3::Client};
 use crate::{
     blocking,
     names::{is_backup, is_complete, time_ms},
@@ -134,8 +134,7 @@ impl Bucket {
 /// Where and how backups are uploaded.
 pub(crate) struct Destination {
     pub(crate) bucket: Bucket,
-    /// Public keys of age, separated by commas; empty for no encryption.
-    pub(crate) recipients: String,
+    pub(crate) recipients: Recipients,
     pub(crate) policy: Policy,
 }
 
@@ -158,10 +157,9 @@ impl Destination {
         work: &Path,
     ) -> Result<String> {
         let store = store_id(app).await?;
-        let suffix = if self.recipients.is_empty() {
-            ""
-        } else {
-            ENCRYPTED
+        let suffix = match self.recipients {
+            Recipients::Keys(_) => ENCRYPTED,
+            Recipients::Unencrypted => "",
         };
         let name = format!("{store}/{file}{suffix}");
         let address = &self.bucket.address;
@@ -206,15 +204,15 @@ impl Destination {
     }
 
     async fn upload(&self, name: &str, path: &Path, work: &Path) -> Result<()> {
-        if self.recipients.is_empty() {
-            return self.bucket.client.upload(name, path).await;
-        }
+        let keys = match &self.recipients {
+            Recipients::Keys(keys) => keys.clone(),
+            Recipients::Unencrypted => return self.bucket.client.upload(name, path).await,
+        };
 
         let encrypted = work.join("encrypted");
-        let recipients = self.recipients.clone();
         let from = path.to_owned();
         let to = encrypted.clone();
-        blocking(move || encryption::encrypt(&recipients, &from, &to)).await?;
+        blocking(move || encryption::encrypt(&keys, &from, &to)).await?;
 
         self.bucket.client.upload(name, &encrypted).await
     }

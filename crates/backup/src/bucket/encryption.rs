@@ -26,7 +26,7 @@ pub fn generate_identity() -> Result<(String, String)> {
 }
 
 /// Checks public keys that are separated by commas.
-pub(crate) fn check_recipients(text: &str) -> Result<()> {
+pub(super) fn check_recipients(text: &str) -> Result<()> {
     encryptor(text).map(drop)
 }
 

@@ -10,6 +10,7 @@ mod backups;
 mod encryption;
 #[cfg(not(feature = "s3"))]
 mod no_s3;
+mod recipients;
 #[cfg(feature = "s3")]
 mod s3;
 
@@ -17,9 +18,10 @@ pub(crate) use address::Address;
 pub(crate) use backups::{Bucket, Destination, LATEST};
 #[cfg(not(feature = "s3"))]
 use no_s3::{self as encryption, self as s3};
+pub(crate) use recipients::Recipients;
 
+pub(crate) use self::encryption::decrypt;
 pub use self::encryption::generate_identity;
-pub(crate) use self::encryption::{check_recipients, decrypt};
 
 const NOT_BUILT: &str =
     "this program was built without buckets and encryption: install it with --features s3";

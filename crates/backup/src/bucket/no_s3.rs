@@ -11,7 +11,7 @@ pub fn generate_identity() -> Result<(String, String)> {
     bail!(NOT_BUILT)
 }
 
-pub(crate) fn check_recipients(_text: &str) -> Result<()> {
+pub(super) fn check_recipients(_text: &str) -> Result<()> {
     bail!(NOT_BUILT)
 }
 

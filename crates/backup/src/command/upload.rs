@@ -4,11 +4,10 @@ use std::{path::Path, process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result, anyhow};
 use catena_app::module::Module;
-use catena_text::trim;
 
 use super::{Connection, create::save_in, report::report, until_interrupted};
 use crate::{
-    bucket::{self, Destination},
+    bucket::Destination,
     directory::work_folder,
     names::next_name,
     records::Records,
@@ -42,13 +41,10 @@ pub async fn upload(options: &UploadOptions, modules: &[&'static dyn Module]) ->
             .bucket
             .open()?
             .context("name the bucket in --bucket")?,
-        recipients: match trim(&options.encrypt_to) {
-            "none" => String::new(),
-            keys => {
-                bucket::check_recipients(keys).map_err(|error| anyhow!("--encrypt-to: {error}"))?;
-                keys.to_owned()
-            }
-        },
+        recipients: options
+            .encrypt_to
+            .parse()
+            .map_err(|error| anyhow!("--encrypt-to: {error}"))?,
         policy: Policy {
             interval: Duration::ZERO,
             keep: options.keep.map_or(usize::MAX, usize::from),

@@ -12,10 +12,13 @@ use catena_app::{
 };
 use tempfile::TempDir;
 
-use super::{deletions, peers, routes, schedule::Scheduler};
+use super::{
+    deletions, peers, routes,
+    schedule::{Scheduler, UploadTarget},
+};
 use crate::{
     archive::Manifest,
-    bucket::{self, Address, Bucket, Destination},
+    bucket::{Address, Bucket, Destination, Recipients},
     databases::{self, Configured, Databases},
     directory::Directory,
     records::{Records, SERVICE},
@@ -91,7 +94,8 @@ const BUCKET_KEEP: TypedKey<usize> = Key::new(
 const ENCRYPT_TO: TypedKey<String> = Key::new(
     "encrypt-to",
     "KEYS",
-    "Recipients (age public keys) for encrypting the backups in the bucket, separated by commas",
+    "Recipients (age public keys) of the backups in the bucket, separated by commas; none uploads \
+     them unencrypted. Without this setting, nothing is uploaded",
 )
 .parse(recipients)
 .redact(without_private_key)
@@ -106,7 +110,8 @@ fn bucket_url(text: &str) -> Result<String, String> {
 
 fn recipients(text: &str) -> Result<String, String> {
     if !text.is_empty() {
-        bucket::check_recipients(text).map_err(|error| error.to_string())?;
+        text.parse::<Recipients>()
+            .map_err(|error| error.to_string())?;
     }
     Ok(text.to_owned())
 }
@@ -120,23 +125,28 @@ fn without_private_key(text: &str) -> String {
     }
 }
 
-fn destination(settings: &ModuleSettings) -> anyhow::Result<Option<Destination>> {
+fn upload_target(settings: &ModuleSettings) -> anyhow::Result<UploadTarget> {
     let url = settings.get(&BUCKET);
     if url.is_empty() {
-        return Ok(None);
+        return Ok(UploadTarget::Off);
     }
+    let recipients = settings.get(&ENCRYPT_TO);
+    if recipients.is_empty() {
+        return Ok(UploadTarget::LacksKey);
+    }
+
     let keep = match settings.get(&BUCKET_KEEP) {
         0 => usize::MAX,
         keep => keep,
     };
-    Ok(Some(Destination {
+    Ok(UploadTarget::Bucket(Box::new(Destination {
         bucket: Bucket::open(&url)?,
-        recipients: settings.get(&ENCRYPT_TO),
+        recipients: recipients.parse()?,
         policy: Policy {
             interval: settings.get(&INTERVAL).interval.unwrap_or_default(),
             keep,
         },
-    }))
+    })))
 }
 
 /// The value of `--backup-interval`.
@@ -287,7 +297,7 @@ impl Module for BackupModule {
         let settings = &context.settings;
         let unusable = |cause: String| StartError::Setting(format!("cannot save backups: {cause}"));
         let path = std::path::absolute(settings.get(&DIR));
-        let destination = destination(settings).map_err(|error| unusable(format!("{error:#}")))?;
+        let target = upload_target(settings).map_err(|error| unusable(format!("{error:#}")))?;
         let saver = Arc::new(Saver {
             app: context.app().clone(),
             directory: Directory {
@@ -314,7 +324,7 @@ impl Module for BackupModule {
         let keep = settings.get(&KEEP);
         let interval = settings.get(&INTERVAL).interval;
         let policy = interval.map(|interval| Policy { interval, keep });
-        let scheduler = Scheduler::new(saver, policy, destination);
+        let scheduler = Scheduler::new(saver, policy, target);
         context.spawn(scheduler.run(running.id().to_owned()));
         Ok(running)
     }

@@ -5,14 +5,16 @@ use std::{fs, path::Path};
 use anyhow::Result;
 use catena_app::data::Bucket;
 use framework::{RunningTool, case};
+use tokio::net::TcpListener;
 
 use super::{Machine, machines};
-use crate::{Case, fixture::Chain, poll};
+use crate::{Case, cluster, fixture::Chain, poll};
 
 pub(crate) const CASES: &[Case] = &[
     case!(restore_with_changed_settings_starts_or_is_refused),
     case!(backup_has_the_files_in_use_or_is_incomplete),
     case!(failing_steps_stop_neither_retention_nor_copies),
+    case!(bucket_gets_plain_text_only_on_request),
 ];
 
 impl Machine {
@@ -168,4 +170,36 @@ async fn failing_steps_stop_neither_retention_nor_copies(chain: &Chain) -> Resul
 
     let problems = "etcdctl get --prefix /observe/v1/default/backups/problems/";
     second.wait_for(problems, "cannot delete").await.map(drop)
+}
+
+/// Y11
+async fn bucket_gets_plain_text_only_on_request(chain: &Chain) -> Result<()> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let url = format!(
+        "s3://key:secret@backups/shop?endpoint=http://{}",
+        listener.local_addr()?
+    );
+    tokio::spawn(cluster::Bucket::new(0, chain.path("bucket-fails").into()).serve(listener));
+    let list = format!("backup ls --bucket {url}");
+
+    let flags = format!("--backup-interval=1s --backup-bucket={url}");
+    let [machine] = machines(chain, ["127.0.0.1"], &flags);
+    let running = machine.start()?;
+    machine.wait_for_two_backups(&running).await?;
+    let names_the_setting = async || {
+        let status = machine.catena("status").await.ok()?;
+        let is_named = status.stdout.contains("--backup-encrypt-to");
+        (is_named && status.code != 0).then_some(())
+    };
+    poll("`status` fails, and names the setting", names_the_setting).await?;
+    let listed = machine.catena(&list).await?.ok()?;
+    assert!(!listed.contains(".tar.gz"), "{listed}");
+    drop(running);
+
+    let _running = machine.with("--backup-encrypt-to=none").start()?;
+    let listed = machine.wait_for(&list, ".tar.gz").await?;
+    assert!(!listed.contains(".age"), "{listed}");
+    let problems =
+        "etcdctl get --prefix /observe/v1/default/backups/problems/ --count-only -w fields";
+    machine.wait_for(problems, "\"Count\" : 0").await.map(drop)
 }

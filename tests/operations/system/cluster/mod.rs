@@ -17,6 +17,7 @@ use std::{env, thread, time::Duration};
 use anyhow::{Result, anyhow, ensure};
 use framework::{Suite, with_time_limit};
 
+pub(crate) use self::fault_runs::Bucket;
 use self::site::{Orders, Site};
 use crate::TIME_LIMIT;
 

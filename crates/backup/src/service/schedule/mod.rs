@@ -11,3 +11,4 @@ mod tests;
 mod transfer;
 
 pub(super) use scheduler::Scheduler;
+pub(super) use transfer::UploadTarget;

@@ -19,12 +19,11 @@ use tokio::time::sleep;
 use super::{
     age::Now,
     plan::{self, Copies, Problems, Report, Saves, State, Uploads, Verdict},
-    transfer::{self, CopyOutcome},
+    transfer::{self, CopyOutcome, UploadTarget},
 };
 use crate::{
     archive,
     archive::Manifest,
-    bucket::Destination,
     databases::Databases,
     directory,
     names::{is_complete, next_name},
@@ -61,7 +60,7 @@ pub(in crate::service) struct Scheduler {
     saver: Arc<Saver>,
     records: Records,
     policy: Option<Policy>,
-    destination: Option<Destination>,
+    target: UploadTarget,
     started: Instant,
 
     /// The record of this instance.
@@ -82,7 +81,7 @@ impl Scheduler {
     pub(in crate::service) fn new(
         saver: Arc<Saver>,
         policy: Option<Policy>,
-        destination: Option<Destination>,
+        target: UploadTarget,
     ) -> Self {
         let own = Instance {
             dir: saver.directory.path.display().to_string(),
@@ -94,7 +93,7 @@ impl Scheduler {
             records: Records::new(&saver.app),
             saver,
             policy,
-            destination,
+            target,
             started: Instant::now(),
             own,
             published: None,
@@ -189,6 +188,7 @@ impl Scheduler {
         self.upload_if_due(state.reports.last_file(), policy).await;
 
         problems.extend(self.copies.problem());
+        problems.extend(self.target.problem());
         problems.extend(self.uploads.problem());
         let reported = self.report(&problems, &state.reports).await;
         let published = self.publish(&state.databases, lease).await;
@@ -398,7 +398,7 @@ impl Scheduler {
     }
 
     async fn upload_if_due(&mut self, last: &str, policy: Policy) {
-        let Some(destination) = &self.destination else {
+        let UploadTarget::Bucket(destination) = &self.target else {
             return;
         };
         let files = self.saver.directory.list();

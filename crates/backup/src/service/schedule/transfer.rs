@@ -6,11 +6,30 @@ use anyhow::{Result, anyhow};
 
 use crate::{
     archive,
-    bucket::Destination,
+    bucket::{Destination, Recipients},
     directory,
     records::{Instance, Reports},
     service::{Client, module::Saver},
 };
+
+/// Where a schedule uploads its backups.
+pub(in crate::service) enum UploadTarget {
+    /// There is no bucket.
+    Off,
+    /// There is a bucket, but neither a key nor the wish for plain text. The service starts anyway, because
+    /// it must keep saving the backups on the machines.
+    LacksKey,
+    Bucket(Box<Destination>),
+}
+
+impl UploadTarget {
+    pub(super) fn problem(&self) -> Option<String> {
+        let text = "the bucket gets no backups, because they would not be encrypted: set \
+                    --backup-encrypt-to to a public key of age, or to none to upload plain text, \
+                    and restart the service";
+        matches!(self, Self::LacksKey).then(|| text.to_owned())
+    }
+}
 
 pub(super) enum CopyOutcome {
     Done,
@@ -61,7 +80,7 @@ pub(super) async fn upload(
     bytes: u64,
 ) -> Result<String> {
     let work = saver.directory.work_folder()?;
-    let needs_encrypted_copy = !destination.recipients.is_empty();
+    let needs_encrypted_copy = matches!(destination.recipients, Recipients::Keys(_));
     if needs_encrypted_copy {
         saver.directory.make_room(bytes, false)?;
     }

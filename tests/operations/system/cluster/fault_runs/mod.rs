@@ -24,7 +24,7 @@ use std::env;
 
 use framework::Suite;
 
-pub(super) use self::bucket::Bucket;
+pub(crate) use self::bucket::Bucket;
 use self::run::Run;
 use super::{run_without_cluster, site::Orders};
 
