@@ -19,11 +19,17 @@ const OPERATIONS: &str =
 /// Whether a user may read, or change, a namespace.
 pub(crate) fn permits(console: &Console, user: &User, id: &str, is_write: bool) -> bool {
     let own = console.app.namespace();
+    let is_own = namespace(own, id) == own;
+    let by_console_scopes = user.reads_all && (!is_write || (user.may_change && is_own));
+    by_console_scopes || nacos_permits(console, user, id, is_write)
+}
+
+/// Whether the API of Nacos lets a user read, or change, a namespace.
+fn nacos_permits(console: &Console, user: &User, id: &str, is_write: bool) -> bool {
+    let own = console.app.namespace();
     let id = namespace(own, id);
-    let by_console_scopes = user.reads_all && (!is_write || (user.may_change && id == own));
     user.identity.as_ref().is_none_or(|identity| {
-        by_console_scopes
-            || identity.has_scope(ADMIN_SCOPE)
+        identity.has_scope(ADMIN_SCOPE)
             || scope_namespaces(identity, is_write)
                 .any(|name| name == "*" || namespace(own, name) == id)
     })
@@ -52,6 +58,7 @@ pub(crate) fn enter(
         return Err(missing_scope(&format!("nacos-read:{id}")));
     }
 
+    user.sees_values |= nacos_permits(console, user, &id, false);
     user.may_change = permits(console, user, &id, true);
     Ok(Some(namespace(console.app.namespace(), &id).to_owned()))
 }

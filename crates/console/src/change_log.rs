@@ -14,7 +14,8 @@ use catena_registry::config::Meta;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    KEY_ROOT, console::Console, errors::unavailable, language::t, secrets::hide, view::shorten,
+    KEY_ROOT, console::Console, errors::unavailable, language::t, secrets::hide, user::User,
+    view::shorten,
 };
 
 /// Older entries are deleted.
@@ -55,10 +56,10 @@ fn newest(console: &Console, count: usize) -> RangeRequest {
     }
 }
 
-/// The last entries, the newest first.
-pub(crate) async fn read(console: &Console, count: usize) -> Result<Vec<Entry>> {
+/// The last entries, the newest first. Their outcomes can quote documents.
+pub(crate) async fn read(console: &Console, user: &User, count: usize) -> Result<Vec<Entry>> {
     let (stored, mut published) = tokio::try_join!(
-        console.store.range(newest(console, count)),
+        console.store.records(newest(console, count)),
         publications(console, count)
     )?;
     let mut entries: Vec<Entry> = stored
@@ -75,6 +76,12 @@ pub(crate) async fn read(console: &Console, count: usize) -> Result<Vec<Entry>> 
     entries.append(&mut published);
     entries.sort_by_key(|entry| std::cmp::Reverse(entry.at_ms));
     entries.truncate(count);
+
+    for entry in &mut entries {
+        if let Some(Ok(text) | Err(text)) = &mut entry.outcome {
+            *text = user.quote(text).to_owned();
+        }
+    }
     Ok(entries)
 }
 
@@ -88,7 +95,7 @@ async fn publications(console: &Console, count: usize) -> Result<Vec<Entry>> {
         ..request::get_prefix(prefix.clone())
     };
 
-    let stored = console.store.range(last).await?;
+    let stored = console.store.records(last).await?;
     let entries = stored.iter().filter_map(|kv| {
         let meta: Meta = serde_json::from_slice(&kv.value).ok()?;
         let summary = format!("{} {} {}", t("version", "版本"), meta.version, meta.comment);
@@ -142,7 +149,7 @@ async fn trim(console: &Console) -> Result<()> {
     };
     if let [.., oldest_kept, _] = console
         .store
-        .range(keys)
+        .records(keys)
         .await?
         .get(ENTRIES_MAX - 2..)
         .unwrap_or_default()

@@ -9,6 +9,8 @@
 //! again every two seconds, and changes only the nodes that differ. The console has no state of its
 //! own, except for the log of changes in the store.
 //!
+//! Values of keys and documents are only for users with the right to them: see `sources::values`.
+//!
 //! Imports run one way: `routes`, `changes`, `pages`, `console`, `sources`. The previews of changes reuse
 //! parts of pages, and `view` imports none of these modules.
 

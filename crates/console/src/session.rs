@@ -29,6 +29,7 @@ pub(crate) async fn user(
         return Ok(User {
             name: "anonymous".to_owned(),
             reads_all: true,
+            sees_values: true,
             may_change: true,
             identity: None,
             token: None,

@@ -3,12 +3,13 @@
 use catena_app::Identity;
 use catena_middleware::{Error, Result};
 
-use crate::{errors::failure, language::t};
+use crate::{errors::failure, language::t, secrets::HIDDEN};
 
 pub(crate) const READ_SCOPE: &str = "console-read";
+pub(crate) const VALUES_SCOPE: &str = "console-values";
 const WRITE_SCOPE: &str = "console-write";
 
-/// Permits both.
+/// Permits all three.
 pub(crate) const ADMIN_SCOPE: &str = "admin";
 
 pub(crate) struct User {
@@ -16,6 +17,8 @@ pub(crate) struct User {
     pub(crate) name: String,
     /// Otherwise the user has only the scopes of some [namespaces](crate::namespace).
     pub(crate) reads_all: bool,
+    /// Otherwise the user sees only the names and sizes of keys and documents.
+    pub(crate) sees_values: bool,
     pub(crate) may_change: bool,
     pub(crate) identity: Option<Identity>,
     /// `None` without authentication.
@@ -36,6 +39,7 @@ impl User {
         Ok(Self {
             name: identity.user_id().to_owned(),
             reads_all: has(READ_SCOPE),
+            sees_values: has(READ_SCOPE) && (has(VALUES_SCOPE) || has(WRITE_SCOPE)),
             may_change: has(READ_SCOPE) && has(WRITE_SCOPE),
             identity: Some(identity.clone()),
             token: Some(token),
@@ -47,6 +51,23 @@ impl User {
         match &self.identity {
             Some(identity) if !identity.has_scope(ADMIN_SCOPE) => Err(missing_scope(ADMIN_SCOPE)),
             _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn check_sees_values(&self) -> Result<()> {
+        if self.sees_values {
+            Ok(())
+        } else {
+            Err(missing_scope(VALUES_SCOPE))
+        }
+    }
+
+    /// A text that can quote a value, such as the reason why a service has rejected a document.
+    pub(crate) fn quote<'a>(&self, text: &'a str) -> &'a str {
+        if self.sees_values || text.is_empty() {
+            text
+        } else {
+            HIDDEN
         }
     }
 

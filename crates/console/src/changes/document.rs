@@ -19,6 +19,7 @@ use crate::{
     sources::{
         document::{Current, visible},
         store::document_error,
+        values::Values,
     },
     timeouts::part,
     user::User,
@@ -41,8 +42,9 @@ pub(super) async fn plan<'a>(
     params: &Params,
 ) -> Result<Plan<'a>> {
     let name = name_of(console, params).await?;
-    let current = part(Current::read(&console.store, &name)).await?;
-    let change = step(console, &name, &current, action, params).await?;
+    let values = console.store.values(user)?;
+    let current = part(Current::read(values, &name)).await?;
+    let change = step(values, &name, &current, action, params).await?;
     plan_step(console, user, &current, change).await
 }
 
@@ -77,6 +79,7 @@ async fn plan_step<'a>(
     (before, after, step): (String, String, Step),
 ) -> Result<Plan<'a>> {
     let name = current.name.clone();
+    let values = console.store.values(user)?;
     let expected = match &current.document {
         Some(document) => ExpectedVersion::Version(document.meta.version),
         None => ExpectedVersion::Absent,
@@ -88,7 +91,7 @@ async fn plan_step<'a>(
     };
 
     if !matches!(step, Step::Abort(_)) {
-        let checked = step.run(&console.store.documents, &name, user, expected);
+        let checked = step.run(values.documents(), &name, user, expected);
         checked.await.map_err(
             |error| match error.line_in(current.format(), after.as_bytes()) {
                 Some(line) => document_error(error).with_metadata("line", line.to_string()),
@@ -102,7 +105,7 @@ async fn plan_step<'a>(
             content: after.into(),
             ..Change::default()
         };
-        let warnings = warnings(console, &name, Some(&change)).await;
+        let warnings = warnings(values, &name, Some(&change)).await;
         preview = html! { (warnings) (preview) };
     }
 
@@ -112,14 +115,14 @@ async fn plan_step<'a>(
         ..request::get_prefix(format!("/config-gray/v1/{name}/"))
     };
 
-    let rules = console.store.range(rules).await?;
+    let rules = console.store.records(rules).await?;
     let rules = Vec::from_iter(rules.iter().map(|kv| kv.mod_revision));
     Ok(Plan {
         object,
         preview,
         state: format!("{} {rules:?}", current.revision),
         run: Box::pin(async move {
-            let done = step.run(&console.store.publisher, &name, user, expected);
+            let done = step.run(values.publisher(), &name, user, expected);
             done.await.map(Into::into).map_err(document_error)
         }),
     })
@@ -141,7 +144,7 @@ fn losses(current: &Current) -> Markup {
 
 /// The text before and after a change, and the change.
 async fn step(
-    console: &Console,
+    values: Values<'_>,
     name: &DocumentName,
     current: &Current,
     action: &str,
@@ -163,7 +166,7 @@ async fn step(
         }
         "rollback" => {
             let to = params.number("version")?;
-            let old = console.store.documents.version(name, to).await;
+            let old = values.documents().version(name, to).await;
             let old = old.map_err(document_error)?.content;
             (
                 before,

@@ -78,16 +78,18 @@ async fn plan<'a>(
     params: &Params,
 ) -> Result<Plan<'a>> {
     match action {
-        "drain" | "enable" | "weight" | "reset" => instance::plan(console, action, params).await,
+        "drain" | "enable" | "weight" | "reset" => {
+            instance::plan(console, user, action, params).await
+        }
         "publish" | "rollback" | "canary" | "promote" | "abort" | "delete" => {
             document::plan(console, user, action, params).await
         }
-        "put-key" | "delete-key" => key::plan(console, action, params).await,
+        "put-key" | "delete-key" => key::plan(console, user, action, params).await,
         "add-route" => route::add_route(console, user, params).await,
         "add-limit" => route::add_limit(console, user, params).await,
         "share" | "take-back" => share::plan(console, user, action, params).await,
         "retry" | "confirm" | "cancel" => operations::repair(console, action, params).await,
-        "replay" | "discard" => operations::take_dead_letters(console, action, params).await,
+        "replay" | "discard" => operations::take_dead_letters(console, user, action, params).await,
         "reconcile" => operations::reconcile(console).await,
         "silence" => operations::silence(console, user, params).await,
         "unsilence" => operations::unsilence(console, params).await,

@@ -19,22 +19,29 @@ use crate::{
     language::t,
     pages::services::state,
     params::Params,
+    sources::values::Values,
+    user::User,
     view::notice,
 };
 
 pub(super) async fn plan<'a>(
     console: &'a Console,
+    user: &User,
     action: &str,
     params: &Params,
 ) -> Result<Plan<'a>> {
     let id = params.text("id");
-    let instances = console.store.instances(&params.text("service")).await?;
+    let instances = console
+        .store
+        .instances(&params.text("service"), user)
+        .await?;
     let instance = instances.iter().find(|instance| instance.id == id);
     let instance = instance.ok_or_else(|| not_found(&id))?;
     let object = format!("{}/{id}", instance.service);
 
-    let key = key_in_effect(console, instance).await?;
-    let stored = console.store.get(key.clone()).await?;
+    let values = console.store.values(user)?;
+    let key = key_in_effect(console, values, instance).await?;
+    let stored = values.get(key.clone()).await?;
     let revision = stored.as_ref().map_or(0, |kv| kv.mod_revision);
     let before = stored.and_then(|kv| serde_json::from_slice(&kv.value).ok());
     let before: StoredOverride = before.filter(|_| action != "reset").unwrap_or_default();
@@ -91,12 +98,16 @@ pub(super) async fn plan<'a>(
 }
 
 /// The key of an instance's override. The command can also have named the instance by its address.
-async fn key_in_effect(console: &Console, instance: &Instance) -> Result<String> {
+async fn key_in_effect(
+    console: &Console,
+    values: Values<'_>,
+    instance: &Instance,
+) -> Result<String> {
     let namespace = console.store.registry_namespace()?;
     let key = |name: &str| override_key(&namespace, &instance.service, name);
 
     let revision = async |name: &str| -> Result<Option<i64>> {
-        let stored = console.store.get(key(name)).await?;
+        let stored = values.get(key(name)).await?;
         Ok(stored.map(|stored| stored.mod_revision))
     };
 

@@ -17,17 +17,19 @@ use crate::{
     secrets::hide,
     sources::protected::{check_key, check_value},
     timeouts::part,
+    user::User,
     view::{diff, notice},
 };
 
 pub(super) async fn plan<'a>(
     console: &'a Console,
+    user: &User,
     action: &str,
     params: &Params,
 ) -> Result<Plan<'a>> {
     let (store, deletes) = (&console.store, action == "delete-key");
     let key = check_key(params.bytes("key"))?.to_owned();
-    let stored = store.get(key.clone()).await?;
+    let stored = store.values(user)?.get(key.clone()).await?;
     let (revision, lease) = stored
         .as_ref()
         .map_or((0, 0), |kv| (kv.mod_revision, kv.lease));

@@ -56,6 +56,7 @@ pub(super) async fn repair<'a>(
 
 pub(super) async fn take_dead_letters<'a>(
     console: &'a Console,
+    user: &User,
     action: &str,
     params: &Params,
 ) -> Result<Plan<'a>> {
@@ -74,7 +75,7 @@ pub(super) async fn take_dead_letters<'a>(
     let replays = action == "replay";
     Ok(Plan {
         object: format!("{topic}/{group}"),
-        preview: html! { p { (t("Dead letters: ", "死信数：")) (count) } (orders::letters(&letters)) },
+        preview: html! { p { (t("Dead letters: ", "死信数：")) (count) } (orders::letters(&letters, user)) },
         state: format!("{count} {positions:?}"),
         run: Box::pin(async move {
             let count = match replays {

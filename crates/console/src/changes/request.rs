@@ -17,7 +17,7 @@ use crate::{
     secrets::{HIDDEN, hide, hide_value},
     timeouts::within,
     user::User,
-    view::{Tone, badge, millis, notice, shorten},
+    view::{Tone, badge, bytes, millis, notice, shorten, values_notice},
 };
 
 const TIME_LIMIT: Duration = Duration::from_secs(30);
@@ -34,7 +34,7 @@ pub(super) fn only_reads(params: &Params) -> bool {
     params.text("method") == "GET" && !rest.contains("_method") && !rest.contains("-method")
 }
 
-pub(super) fn plan<'a>(console: &'a Console, user: &User, params: &Params) -> Result<Plan<'a>> {
+pub(super) fn plan<'a>(console: &'a Console, user: &'a User, params: &Params) -> Result<Plan<'a>> {
     let trace = format!("{:032x}", rand::random::<u128>() | 1);
     let request = build(user, params, &trace)?;
     let (method, url) = (request.method(), console.gateway.url()?);
@@ -58,7 +58,7 @@ pub(super) fn plan<'a>(console: &'a Console, user: &User, params: &Params) -> Re
             }
             Ok(Outcome {
                 summary: response.status().to_string(),
-                details: Some(show(&response, begun.elapsed(), &trace)),
+                details: Some(show(&response, user, begun.elapsed(), &trace)),
             })
         }),
     })
@@ -143,7 +143,8 @@ fn parse_header(line: &str) -> Result<(HeaderName, HeaderValue)> {
     }
 }
 
-fn show(response: &Response<PartialBody>, took: Duration, trace: &str) -> Markup {
+/// The gateway sees the console's address, which a route may admit. So a response counts as a value.
+fn show(response: &Response<PartialBody>, user: &User, took: Duration, trace: &str) -> Markup {
     let (status, body) = (response.status(), response.body());
     let text = match serde_json::from_slice::<Value>(&body.bytes) {
         Ok(json) => format!("{json:#}"),
@@ -163,14 +164,19 @@ fn show(response: &Response<PartialBody>, took: Duration, trace: &str) -> Markup
                 a.button href=(link("trace", &[("id", trace.as_bytes())])) { (t("Open the trace", "查看链路")) }
             }
             @if !body.is_complete { (notice(t("Only the start of the body was read.", "只读取了响应体的开头。"))) }
-            pre tabindex="0" { (shorten(&hide(&text), SHOWN_CHARS_MAX)) }
-            details {
-                summary { (t("Headers", "响应头")) }
-                dl.facts {
-                    @for (name, value) in response.headers() {
-                        dt { (name) } dd { (hide_value(name.as_ref(), value.as_bytes())) }
+            @if user.sees_values {
+                pre tabindex="0" { (shorten(&hide(&text), SHOWN_CHARS_MAX)) }
+                details {
+                    summary { (t("Headers", "响应头")) }
+                    dl.facts {
+                        @for (name, value) in response.headers() {
+                            dt { (name) } dd { (hide_value(name.as_ref(), value.as_bytes())) }
+                        }
                     }
                 }
+            } @else {
+                p { (bytes(body.bytes.len() as f64)) }
+                (values_notice())
             }
         }
     }

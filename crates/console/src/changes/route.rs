@@ -42,7 +42,7 @@ pub(super) async fn add_route<'a>(
     }
 
     let comment = format!("add the route {}", Rule::of(&route).name());
-    let current = holder(console, &[SHARED, GATEWAY], ROUTES, "routes.yaml").await?;
+    let current = holder(console, user, &[SHARED, GATEWAY], ROUTES, "routes.yaml").await?;
     let text = append(&current.text(), current.format(), ROUTES, route)?;
     publication(console, user, &current, text, comment).await
 }
@@ -53,7 +53,7 @@ pub(super) async fn add_limit<'a>(
     params: &Params,
 ) -> Result<Plan<'a>> {
     let (mut policy, limit) = (rule(params)?, limit(params));
-    let current = holder(console, &[SHARED, GATEWAY], POLICIES, "limits.yaml").await?;
+    let current = holder(console, user, &[SHARED, GATEWAY], POLICIES, "limits.yaml").await?;
     let (text, format, tree) = (current.text(), current.format(), current.tree());
     let (policies, new) = (Rule::all(&tree, POLICIES), Rule::of(&policy));
     let comment = format!("limit {} to {}", new.name(), params.text("rate"));
@@ -121,11 +121,13 @@ fn requests(policy: &Rule<'_>) -> (Option<String>, Vec<String>) {
 /// that has the list. Otherwise, it is `fallback` in the last of the applications.
 pub(super) async fn holder(
     console: &Console,
+    user: &User,
     apps: &[&str],
     pointer: &str,
     fallback: &str,
 ) -> Result<Current> {
-    let documents = part(Current::read_all(&console.store, apps)).await?;
+    let values = console.store.values(user)?;
+    let documents = part(Current::read_all(values, apps)).await?;
     let has_list =
         |it: &Current| apps.contains(&it.name.app().app()) && it.tree().pointer(pointer).is_some();
     let current = match documents.into_iter().rfind(has_list) {
@@ -134,7 +136,7 @@ pub(super) async fn holder(
             let app = apps.last().copied().unwrap_or(SHARED);
             let name =
                 DocumentName::new(console.app.namespace(), app, fallback).map_err(invalid)?;
-            part(Current::read(&console.store, &name)).await?
+            part(Current::read(values, &name)).await?
         }
     };
     check_editable(&current)?;

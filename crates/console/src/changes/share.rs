@@ -44,11 +44,12 @@ pub(super) async fn plan<'a>(
         _ => parse_share(&params.text("percent"))?,
     };
 
-    let document = [document(console, &service, params).await?];
+    let document = [document(console, user, &service, params).await?];
     let [current] = &document;
     let (mut split, index) = find_entry(&document, &service, params)?;
     let instances = console
         .store
+        .values(user)?
         .instances_in(&service, std::slice::from_ref(&split))
         .await?;
     let mut weights = weights(&mut split, index, &instances)?;
@@ -99,13 +100,25 @@ fn parse_share(text: &str) -> Result<u64> {
 }
 
 /// The document that the page has shown; without one, the document with the split for all callers.
-async fn document(console: &Console, service: &str, params: &Params) -> Result<Current> {
+async fn document(
+    console: &Console,
+    user: &User,
+    service: &str,
+    params: &Params,
+) -> Result<Current> {
     if params.text("list").is_empty() {
         let fallback = format!("{}.yaml", service.replace('/', "-"));
-        return holder(console, &[SHARED], &upstreams_pointer(service), &fallback).await;
+        return holder(
+            console,
+            user,
+            &[SHARED],
+            &upstreams_pointer(service),
+            &fallback,
+        )
+        .await;
     }
     let name = name_of(console, params).await?;
-    let current = part(Current::read(&console.store, &name)).await?;
+    let current = part(Current::read(console.store.values(user)?, &name)).await?;
     if params.number::<i64>("base")? != current.revision {
         return Err(changed());
     }

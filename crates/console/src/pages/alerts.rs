@@ -23,6 +23,19 @@ use crate::{
 const INCIDENTS_MAX: usize = 30;
 const OBJECTIVES_MAX: usize = 100;
 
+/// The checks whose texts are about machines and queues. Any other check may quote a document.
+const CHECKS_WITHOUT_VALUES: [AlertKind; 9] = [
+    AlertKind::Quorum,
+    AlertKind::Member,
+    AlertKind::StoreQuota,
+    AlertKind::Disk,
+    AlertKind::Certificate,
+    AlertKind::Backup,
+    AlertKind::QueueBudget,
+    AlertKind::Outbox,
+    AlertKind::Lag,
+];
+
 /// The links of an alert show this much time before it, for its cause, and after it.
 const MARGIN_MS: i64 = 30 * 60_000;
 
@@ -98,7 +111,7 @@ fn incident(incident: &Incident, user: &User) -> Markup {
             div.columns {
                 div {
                     @for alert in &incident.alerts {
-                        p.row { (sparkline(&alert.series)) span.grow { (severity(alert.severity())) " " strong { (headline(alert)) } (chart_link(alert)) (traces_link(alert)) br; span.muted { (signal(alert)) } } }
+                        p.row { (sparkline(&alert.series)) span.grow { (severity(alert.severity())) " " strong { (headline(alert)) } (chart_link(alert)) (traces_link(alert)) br; span.muted { (signal(alert, user)) } } }
                     }
                     @if incident.resolved_ms.is_none() { (silence_form(user, Some(incident.id))) }
                 }
@@ -205,7 +218,17 @@ fn level(kind: AlertKind, value: f64, limit: f64) -> String {
     format!("{} / {}", format(value), format(limit))
 }
 
-fn signal(alert: &Alert) -> Markup {
+/// The detail or the advice of the check with this name.
+pub(super) fn check_text<'a>(name: &str, text: &'a str, user: &User) -> &'a str {
+    if CHECKS_WITHOUT_VALUES.iter().any(|kind| kind.name() == name) {
+        text
+    } else {
+        user.quote(text)
+    }
+}
+
+fn signal(alert: &Alert, user: &User) -> Markup {
+    let name = alert.kind.name();
     html! {
         @match alert.signal {
             Signal::Burn { rate, threshold, window_seconds, bad_ratio } => {
@@ -215,10 +238,10 @@ fn signal(alert: &Alert) -> Markup {
             Signal::Forecast { value, limit, seconds_left } => {
                 (level(alert.kind, value, limit)) (t("; time left: ", "；剩余时间：")) (seconds(seconds_left))
             }
-            Signal::Check => (alert.detail),
+            Signal::Check => (check_text(name, &alert.detail, user)),
         }
         @if !alert.shared_with.is_empty() { br; (t("Also used by: ", "共用的服务：")) (alert.shared_with.join(", ")) }
-        @if alert.resolved_ms.is_none() && !alert.advice.is_empty() { br; (alert.advice) }
+        @if alert.resolved_ms.is_none() && !alert.advice.is_empty() { br; (check_text(name, &alert.advice, user)) }
     }
 }
 

@@ -26,7 +26,10 @@ const EXAMPLE_DEPTH_MAX: usize = 6;
 
 pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let url = console.gateway.url()?;
-    let (api, settings) = tokio::join!(part(description(console, user)), settings(&console.store));
+    let (api, settings) = tokio::join!(
+        part(description(console, user)),
+        visible_settings(console, user)
+    );
     let routes = Rule::all(settings.as_ref().unwrap_or(&Value::Null), ROUTES);
     let document = api.as_ref().unwrap_or(&Value::Null);
     let chosen = Some(params.text("route")).filter(|route| !route.is_empty());
@@ -85,6 +88,14 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
         }
     };
     Ok(Page::new("API", content).once())
+}
+
+/// The gateway's documents; null if the user may not see values.
+async fn visible_settings(console: &Console, user: &User) -> Result<Value> {
+    match console.store.values(user) {
+        Ok(values) => settings(values).await,
+        Err(_) => Ok(Value::Null),
+    }
 }
 
 /// The methods and paths of configured routes. A route for all methods is listed with `GET`.

@@ -60,13 +60,24 @@ async fn content(
     let mut apps = vec![SHARED, GATEWAY, PROGRAM];
     for edge in topology.iter().flat_map(|it| &it.edges) {
         if edge.to == service {
-            apps.push(console.store.documents.main_name(&edge.from));
+            apps.push(console.store.main_name(&edge.from));
         }
     }
 
-    let documents = Current::read_all(&console.store, &apps).await?;
+    // The splits are parts of documents, but every reader sees the versions.
+    let values = console.store.values(user).ok();
+    let documents = match values {
+        Some(values) => Current::read_all(values, &apps).await?,
+        None => Vec::new(),
+    };
     let splits = Split::all(&documents, service);
-    let instances = console.store.instances_in(service, &splits).await?;
+    let instances = match values {
+        Some(values) => values.instances_in(service, &splits).await?,
+        None => Instances::from([(
+            service.to_owned(),
+            console.store.instances(service, user).await?,
+        )]),
+    };
     if splits.is_empty() && instances.values().all(|it| it.is_empty()) {
         return Ok(Markup::default());
     }

@@ -8,13 +8,14 @@ use crate::{
     console::Console,
     language::t,
     params::Params,
+    user::User,
     view::{Page, Paging, Tone, action_title, badge, table, time},
 };
 
 const PAGE_ENTRIES: usize = 100;
 
-pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
-    let entries = change_log::read(console, change_log::ENTRIES_MAX).await?;
+pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
+    let entries = change_log::read(console, user, change_log::ENTRIES_MAX).await?;
     let paging = Paging::new(params, entries.len(), PAGE_ENTRIES)?;
     let content = html! { section.card { (entries_table(&entries[paging.range])) (paging.links) } };
     Ok(Page::new(t("Changes", "变更记录"), content))

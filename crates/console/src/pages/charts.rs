@@ -20,8 +20,8 @@ use crate::{
     language::t,
     params::{Params, link, link_to},
     secrets::hide,
-    sources::store::document_error,
     timeouts::part,
+    user::User,
     view::{
         Page, card,
         chart::{Column, Line, Mark, Plot},
@@ -39,7 +39,7 @@ const MARKS_MAX: usize = 30;
 /// Figures count when they arrive, which is up to this long after a request has ended.
 const ARRIVAL_MS: i64 = 10_000;
 
-pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
+pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
     if params.text("service").is_empty() {
         return choose_service(console).await;
     }
@@ -54,7 +54,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     };
     let (chart, publications, has_traced_version) = tokio::join!(
         part(console.collector.chart(&selection)),
-        part(publications(console, &selection.service, &range)),
+        part(publications(console, user, &selection.service, &range)),
         has_traced_version(console, &selection),
     );
 
@@ -110,16 +110,21 @@ async fn has_traced_version(console: &Console, selection: &Selection) -> bool {
 }
 
 /// The publications of the service's documents, with those of its profiles and of all applications.
-async fn publications(console: &Console, service: &str, range: &Range<i64>) -> Result<Vec<Mark>> {
+async fn publications(
+    console: &Console,
+    user: &User,
+    service: &str,
+    range: &Range<i64>,
+) -> Result<Vec<Mark>> {
     let (store, prefix) = (&console.store, console.store.prefix("config-meta"));
-    let mut apps = vec![service, store.documents.main_name(service), SHARED];
+    let mut apps = vec![service, store.main_name(service), SHARED];
     apps.dedup();
 
     let prefixes = apps
         .iter()
         .flat_map(|app| ['/', '@'].map(|end| format!("{prefix}{app}{end}")));
     let metas =
-        try_join_all(prefixes.map(|prefix| store.range(request::get_prefix(prefix)))).await?;
+        try_join_all(prefixes.map(|prefix| store.records(request::get_prefix(prefix)))).await?;
     let mut changed = Vec::from_iter(metas.iter().flatten().filter_map(|kv| {
         let (app, doc) = str::from_utf8(kv.key.get(prefix.len()..)?)
             .ok()?
@@ -135,14 +140,10 @@ async fn publications(console: &Console, service: &str, range: &Range<i64>) -> R
     changed.sort_by_key(|(at_ms, _)| (*at_ms >= range.end, -at_ms));
     changed.truncate(MARKS_MAX);
 
-    let histories = try_join_all(
-        changed
-            .iter()
-            .map(|(_, name)| store.documents.history_entries(name)),
-    );
+    let histories = try_join_all(changed.iter().map(|(_, name)| store.history(name, user)));
 
     let mut marks = Vec::new();
-    for ((_, name), history) in changed.iter().zip(histories.await.map_err(document_error)?) {
+    for ((_, name), history) in changed.iter().zip(histories.await?) {
         marks.extend(history.iter().map(|entry| publication(name, entry)));
     }
     marks.retain(|it| range.contains(&it.at_ms));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use catena_client::{pb::RangeRequest, request};
 use catena_middleware::Result;
 use catena_registry::config::{
-    self, AppName, Change, DocumentName, GrayMatch, ListenerOutcome, ListenerState,
+    AppName, Change, DocumentName, Format, GrayMatch, ListenerOutcome, ListenerState,
     center::HistoryEntry,
 };
 use catena_util::task::try_join_all;
@@ -21,12 +21,15 @@ use crate::{
     secrets::{hide, with_placeholders},
     sources::{
         document::{Current, visible},
+        outline::Outline,
         store::document_error,
+        values::Values,
     },
     timeouts::part,
     user::User,
     view::{
-        Page, Paging, Tone, action, badge, card, diff, field, hidden, notice, table, time, try_card,
+        Page, Paging, Tone, action, badge, bytes, card, diff, field, hidden, notice, table, time,
+        try_card, values_notice,
     },
 };
 
@@ -42,18 +45,17 @@ pub(crate) async fn name_of(console: &Console, params: &Params) -> Result<Docume
     }
     let app = AppName::new(console.app.namespace(), &params.text("app")).map_err(invalid)?;
     let doc = params.text("name");
-    let resolved = console.store.documents.resolve(&app, Some(&doc));
-    let app = part(async { resolved.await.map_err(document_error) }).await?;
+    let app = part(console.store.resolve(&app, &doc)).await?;
     app.document(&doc).map_err(invalid)
 }
 
 /// The warnings about a document or a change to it, as far as they are known in time.
 pub(crate) async fn warnings(
-    console: &Console,
+    values: Values<'_>,
     name: &DocumentName,
     change: Option<&Change>,
 ) -> Markup {
-    let warnings = part(async { Ok(console.store.documents.warnings(name, change).await) });
+    let warnings = part(async { Ok(values.documents().warnings(name, change).await) });
     let warnings = warnings.await.unwrap_or_default();
     html! { @for warning in warnings { (notice(&hide(&warning))) } }
 }
@@ -95,27 +97,30 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
         ..request::get_prefix(format!("{prefix}{app}"))
     };
 
-    let keys = console.store.range(keys).await?;
+    let keys = console.store.records(keys).await?;
     let paging = Paging::new(params, keys.len(), PAGE_ROWS)?;
     let names = Vec::from_iter(
         keys[paging.range]
             .iter()
             .map(|kv| String::from_utf8_lossy(&kv.key[prefix.len()..])),
     );
-    let metas = names.iter().map(|name| {
-        console
-            .store
-            .get(console.store.prefix("config-meta") + name)
-    });
+    let store = &console.store;
+    let metas = names
+        .iter()
+        .map(|name| store.records(request::get(store.prefix("config-meta") + name)));
+    let sizes = names
+        .iter()
+        .map(|name| store.size(format!("{prefix}{name}")));
+    let (metas, sizes) = tokio::try_join!(try_join_all(metas), try_join_all(sizes))?;
 
-    let metas = try_join_all(metas).await?;
     let rows = html! {
-        @for (name, meta) in names.iter().zip(metas) {
+        @for ((name, meta), size) in names.iter().zip(metas).zip(sizes) {
             @let (app, name) = name.split_once('/').unwrap_or_default();
             tr {
                 td { (app) }
                 td { a href=(link_of(app, name)) { (name) } }
-                @if let Some(entry) = meta.and_then(|kv| serde_json::from_slice::<HistoryEntry>(&kv.value).ok()) {
+                td.number { @if let Some(size) = size { (bytes(size as f64)) } }
+                @if let Some(entry) = meta.first().and_then(|kv| serde_json::from_slice::<HistoryEntry>(&kv.value).ok()) {
                     td.number { (entry.meta.version) } td { (time(entry.meta.at_ms.cast_signed())) } td { (entry.shown_author()) }
                 } @else { td colspan="3" {} }
             }
@@ -125,6 +130,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
     let titles = [
         t("Application", "应用"),
         t("Document", "文档"),
+        t("#Size", "#大小"),
         t("#Version", "#版本"),
         t("Published", "发布时间"),
         t("Author", "作者"),
@@ -144,55 +150,36 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
     Ok(Page::new(t("Keys and configuration", "键与配置"), content))
 }
 
-pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
-    let (name, center) = (name_of(console, params).await?, &console.store.documents);
-    let history = async {
-        match center.history_entries(&name).await {
-            Err(config::Error::Absent { .. }) => Ok(Vec::new()),
-            read => read.map_err(document_error),
-        }
-    };
+/// The parts of a document's page that depend on the right to see values.
+struct Parts {
+    warnings: Markup,
+    content: Markup,
+    canaries: Markup,
+    /// `None` if the document does not exist.
+    version: Option<u64>,
+    may_roll_back: bool,
+}
 
-    let listeners = async {
-        center
-            .document_listeners(&name)
-            .await
-            .map_err(document_error)
-    };
-    let (current, history, listeners, warnings) = tokio::join!(
-        part(Current::read(&console.store, &name)),
-        part(history),
-        part(listeners),
-        warnings(console, &name, None)
+pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
+    let name = name_of(console, params).await?;
+    let (parts, history, listeners) = tokio::join!(
+        parts(console, user, &name, params),
+        part(console.store.history(&name, user)),
+        part(console.store.listeners(&name, user)),
     );
 
-    let current = current?;
-    let earlier = match params.optional("version")? {
-        Some(version) => Some(
-            part(async { center.version(&name, version).await.map_err(document_error) }).await?,
-        ),
-        None => None,
-    };
-
+    let parts = parts?;
     let content = html! {
         @match namespace::open() {
             Some(id) => p { a href=(link_to("namespace", namespace::FIELD, &id)) { "← " (id) } },
             None => (tabs("documents")),
         }
-        div { (warnings) }
+        div { (parts.warnings) }
         div.columns {
+            div { (parts.content) }
             div {
-                div {
-                    @if let Some(earlier) = &earlier {
-                        (card(&format!("v{} → {}", earlier.meta.version, t("current version", "当前版本")),
-                            &diff(&visible(&name, &earlier.content), &visible(&name, current.content()))))
-                    }
-                }
-                (editor(&name, &current, user))
-            }
-            div {
-                (try_card(t("History", "历史"), &history, |history| versions(&name, history, &current, user)))
-                (card(t("Canaries", "灰度"), &canaries(&name, &current, user)))
+                (try_card(t("History", "历史"), &history, |history| versions(&name, history, &parts, user)))
+                (card(t("Canaries", "灰度"), &parts.canaries))
                 (try_card(t("Listeners", "监听者"), &listeners, followers))
             }
         }
@@ -204,17 +191,76 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     ))
 }
 
-fn editor(name: &DocumentName, current: &Current, user: &User) -> Markup {
-    let title = match &current.document {
-        Some(document) => format!(
-            "{} {} · {}",
-            t("Version", "版本"),
-            document.meta.version,
-            document.meta.format.as_str()
-        ),
-        None => t("New document", "新建文档").to_owned(),
+async fn parts(
+    console: &Console,
+    user: &User,
+    name: &DocumentName,
+    params: &Params,
+) -> Result<Parts> {
+    let Ok(values) = console.store.values(user) else {
+        return Ok(sizes(&part(console.store.outline(name)).await?));
     };
 
+    let (current, warnings) = tokio::join!(
+        part(Current::read(values, name)),
+        warnings(values, name, None)
+    );
+    let current = current?;
+    let earlier = match params.optional("version")? {
+        Some(version) => {
+            let read = values.documents().version(name, version);
+            Some(part(async { read.await.map_err(document_error) }).await?)
+        }
+        None => None,
+    };
+
+    let content = html! {
+        div {
+            @if let Some(earlier) = &earlier {
+                (card(&format!("v{} → {}", earlier.meta.version, t("current version", "当前版本")),
+                    &diff(&visible(name, &earlier.content), &visible(name, current.content()))))
+            }
+        }
+        (editor(name, &current, user))
+    };
+    Ok(Parts {
+        warnings,
+        content,
+        canaries: canaries(name, &current, user),
+        version: current.version().map(|(number, _)| number),
+        may_roll_back: !current.is_hidden(),
+    })
+}
+
+fn sizes(outline: &Outline) -> Parts {
+    let content = html! {
+        dl.facts { dt { (t("Size", "大小")) } dd { (bytes(outline.size as f64)) } }
+        (values_notice())
+    };
+    let canaries = html! {
+        @if outline.canaries.is_empty() { p.muted { (t("None.", "无。")) } }
+        @for (rule, size) in &outline.canaries { p { code { (rule) } " " span.muted { (bytes(*size as f64)) } } }
+    };
+
+    Parts {
+        warnings: Markup::default(),
+        content: card(&title(outline.version), &content),
+        canaries,
+        version: outline.version.map(|(number, _)| number),
+        may_roll_back: false,
+    }
+}
+
+fn title(version: Option<(u64, Format)>) -> String {
+    match version {
+        Some((number, format)) => {
+            format!("{} {number} · {}", t("Version", "版本"), format.as_str())
+        }
+        None => t("New document", "新建文档").to_owned(),
+    }
+}
+
+fn editor(name: &DocumentName, current: &Current, user: &User) -> Markup {
     let content = html! {
         @if user.may_change && current.is_editable() {
             form.stack #editor method="post" action="preview" {
@@ -248,15 +294,10 @@ fn editor(name: &DocumentName, current: &Current, user: &User) -> Markup {
             div.actions { (action(user, &["delete"], &[("app", name.app().app()), ("name", name.doc())])) }
         }
     };
-    card(&title, &content)
+    card(&title(current.version()), &content)
 }
 
-fn versions(
-    name: &DocumentName,
-    history: &[HistoryEntry],
-    current: &Current,
-    user: &User,
-) -> Markup {
+fn versions(name: &DocumentName, history: &[HistoryEntry], parts: &Parts, user: &User) -> Markup {
     let (app, doc) = (name.app().app(), name.doc());
     let rows = html! {
         @for entry in history {
@@ -266,12 +307,15 @@ fn versions(
             }
             @if meta.version > 0 {
                 tr id={ "version " (meta.version) } {
-                    td { a href={ (link_of(app, doc)) "&version=" (meta.version) } { "v" (meta.version) } }
+                    td {
+                        @if user.sees_values { a href={ (link_of(app, doc)) "&version=" (meta.version) } { "v" (meta.version) } }
+                        @else { "v" (meta.version) }
+                    }
                     td { (time(meta.at_ms.cast_signed())) }
                     td { (entry.shown_author()) div.muted { (hide(&meta.comment)) } }
                     td {
-                        @if current.document.as_ref().is_some_and(|it| it.meta.version == meta.version) { (badge(Tone::Good, t("current", "当前"))) }
-                        @else if !current.is_hidden() { (action(user, &["rollback"], &[("app", app), ("name", doc), ("version", &meta.version.to_string())])) }
+                        @if parts.version == Some(meta.version) { (badge(Tone::Good, t("current", "当前"))) }
+                        @else if parts.may_roll_back { (action(user, &["rollback"], &[("app", app), ("name", doc), ("version", &meta.version.to_string())])) }
                     }
                 }
             }

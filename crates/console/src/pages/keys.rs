@@ -1,6 +1,5 @@
 //! Keys by prefix, and one key with its editor, lease and history.
 
-use catena_client::pb::KeyValueView;
 use catena_middleware::Result;
 use maud::{Markup, html};
 
@@ -12,12 +11,14 @@ use crate::{
     params::{Params, link_to},
     secrets::{closed_prefix, hide_value, with_placeholders},
     sources::{
-        keys::{Entry, Listing},
+        keys::{Entry, Key, Listing},
         protected::{check_key, check_value},
     },
     timeouts::part,
     user::User,
-    view::{Page, action_title, bytes, card, diff, field, hidden, notice, shorten, table},
+    view::{
+        Page, action_title, bytes, card, diff, field, hidden, notice, shorten, table, values_notice,
+    },
 };
 
 /// A list shows only the size of larger values.
@@ -41,7 +42,10 @@ pub(super) fn tabs(current: &str) -> Markup {
 
 pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let prefix = params.bytes("prefix");
-    let listing = console.store.list(prefix, params.bytes("from")).await?;
+    let listing = console
+        .store
+        .list(prefix, params.bytes("from"), user)
+        .await?;
     let content = html! {
         (tabs("keys"))
         section.card {
@@ -53,7 +57,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
             @if closed_prefix(prefix).is_some() {
                 (notice(t("The keys below this prefix are hidden, because they can contain secrets.", "此前缀下的键可能包含机密，已隐藏。")))
             } @else {
-                (entries(&listing, params))
+                (entries(&listing, user, params))
             }
         }
         @if user.may_change {
@@ -87,23 +91,28 @@ pub(super) fn text(key: &[u8]) -> String {
     }
 }
 
-fn value(kv: &KeyValueView, chars_max: usize) -> String {
-    shorten(&hide_value(&kv.key, &kv.value), chars_max)
+/// `None` if the user may not see values.
+fn value(key: &Key, chars_max: usize) -> Option<String> {
+    Some(shorten(
+        &hide_value(&key.name, key.value.as_ref()?),
+        chars_max,
+    ))
 }
 
-pub(super) fn entries(listing: &Listing, params: &Params) -> Markup {
+pub(super) fn entries(listing: &Listing, user: &User, params: &Params) -> Markup {
     let rows = html! {
         @for entry in &listing.entries {
             @match entry {
                 Entry::Folder(folder) => tr { td colspan="4" { a.folder href=(link_to("keys", "prefix", folder)) { (text(folder)) } } },
-                Entry::Key(kv) => tr {
-                    td { a href=(link_to("key", "key", &kv.key)) { (shorten(&text(&kv.key), 2 * LISTED_CHARS_MAX)) } }
+                Entry::Key(key) => tr {
+                    td { a href=(link_to("key", "key", &key.name)) { (shorten(&text(&key.name), 2 * LISTED_CHARS_MAX)) } }
                     td {
-                        @if kv.value.len() > LISTED_BYTES_MAX { span.muted { (bytes(kv.value.len() as f64)) } }
-                        @else { code { (value(kv, LISTED_CHARS_MAX)) } }
+                        @let small = Some(key).filter(|key| key.size <= LISTED_BYTES_MAX);
+                        @if let Some(value) = small.and_then(|key| value(key, LISTED_CHARS_MAX)) { code { (value) } }
+                        @else { span.muted { (bytes(key.size as f64)) } }
                     }
-                    td { @if kv.lease != 0 { (lease_link(kv.lease)) } }
-                    td.number { (kv.mod_revision) }
+                    td { @if key.lease != 0 { (lease_link(key.lease)) } }
+                    td.number { (key.mod_revision) }
                 },
             }
         }
@@ -111,13 +120,14 @@ pub(super) fn entries(listing: &Listing, params: &Params) -> Markup {
 
     html! {
         (table(&[t("Key", "键"), t("Value", "值"), t("Lease", "租约"), t("#Revision", "#修订号")], &rows))
+        @if !user.sees_values { (values_notice()) }
         @if let Some(next) = &listing.next { p { a.button href=(params.link_with("from", next)) { (t("Further keys", "更多键")) } } }
     }
 }
 
 pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let key = params.bytes("key");
-    let versions = console.store.versions(key).await?;
+    let versions = console.store.versions(key, user).await?;
     let editor = user.may_change.then(|| editor(key, versions.first()));
 
     let audit_link = html! {
@@ -136,12 +146,18 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         id => part(console.store.lease(id)).await.ok(),
     };
 
-    let values = Vec::from_iter(versions.iter().map(|kv| value(kv, SHOWN_CHARS_MAX)));
+    let values: Option<Vec<String>> = versions
+        .iter()
+        .map(|version| value(version, SHOWN_CHARS_MAX))
+        .collect();
     let history = html! {
         @for (index, kv) in versions.iter().enumerate() {
             details id={ "revision " (kv.mod_revision) } {
                 summary { (t("Version ", "版本 ")) (kv.version) span.muted { (t(", revision ", "，修订号 ")) (kv.mod_revision) } }
-                (diff(values.get(index + 1).map_or("", String::as_str), &values[index]))
+                @match &values {
+                    Some(values) => (diff(values.get(index + 1).map_or("", String::as_str), &values[index])),
+                    None => p.muted { (bytes(kv.size as f64)) },
+                }
             }
         }
     };
@@ -150,10 +166,12 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         (path(key))
         (audit_link)
         section.card {
-            @if let Some(Ok(editor)) = &editor { (editor) } @else { pre tabindex="0" { (values[0]) } }
+            @if let Some(Ok(editor)) = &editor { (editor) }
+            @else if let Some(values) = &values { pre tabindex="0" { (values[0]) } }
+            @else { (values_notice()) }
             @if let Some(Err(error)) = &editor { p.muted { (t("Read only: ", "只读：")) (error.message()) } }
             dl.facts {
-                dt { (t("Size", "大小")) } dd { (bytes(current.value.len() as f64)) }
+                dt { (t("Size", "大小")) } dd { (bytes(current.size as f64)) }
                 dt { (t("Created at revision", "创建时的修订号")) } dd { (current.create_revision) }
                 dt { (t("Lease", "租约")) }
                 dd {
@@ -168,9 +186,10 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
 }
 
 /// The form for a key, or why it has none.
-fn editor(key: &[u8], current: Option<&KeyValueView>) -> Result<Markup> {
+fn editor(key: &[u8], current: Option<&Key>) -> Result<Markup> {
     let key = check_key(key)?;
-    let value = check_value(current.map_or(&[], |kv| &kv.value))?;
+    let value = current.and_then(|current| current.value.as_deref());
+    let value = check_value(value.unwrap_or_default())?;
     let base = current.map_or(0, |kv| kv.mod_revision).to_string();
     Ok(html! {
         form.stack #editor method="post" action="preview" {

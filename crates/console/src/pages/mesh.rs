@@ -9,6 +9,7 @@ use crate::{
     language::t,
     params::link_to,
     timeouts::part,
+    user::User,
     view::{Tone, badge, card, table},
 };
 
@@ -18,7 +19,7 @@ async fn read(console: &Console) -> Option<Overview> {
     part(read).await.ok().flatten()
 }
 
-pub(super) async fn overview(console: &Console) -> Markup {
+pub(super) async fn overview(console: &Console, user: &User) -> Markup {
     let Some(overview) = read(console).await else {
         return Markup::default();
     };
@@ -32,7 +33,7 @@ pub(super) async fn overview(console: &Console) -> Markup {
                 td { (service.tokens) }
                 td { (service.instances) }
                 td { @if all > 0 { (badge(tone, &format!("{current} / {all}"))) } }
-                td { (rules(service)) }
+                td { (rules(service, user)) }
             }
         }
     };
@@ -44,11 +45,12 @@ pub(super) async fn overview(console: &Console) -> Markup {
         t("Current proxies", "已同步的代理"),
         t("Rules", "规则"),
     ];
-    let problems = html! { @for problem in &overview.problems { p.problem { (problem) } } };
+    let problems =
+        html! { @for problem in &overview.problems { p.problem { (user.quote(problem)) } } };
     card(title(), &html! { (problems) (table(&titles, &rows)) })
 }
 
-pub(super) async fn proxies(console: &Console, service: &str) -> Markup {
+pub(super) async fn proxies(console: &Console, user: &User, service: &str) -> Markup {
     let overview = read(console).await;
     let Some(service) = overview.as_ref().and_then(|it| it.services.get(service)) else {
         return Markup::default();
@@ -63,7 +65,7 @@ pub(super) async fn proxies(console: &Console, service: &str) -> Markup {
                 td { @match &proxy.state {
                     ProxyState::Current => (badge(Tone::Good, t("current", "已同步"))),
                     ProxyState::Updating => (badge(Tone::Warning, t("updating", "同步中"))),
-                    ProxyState::Rejected(reason) => { (badge(Tone::Bad, t("rejected", "已拒绝"))) " " (reason) }
+                    ProxyState::Rejected(reason) => { (badge(Tone::Bad, t("rejected", "已拒绝"))) " " (user.quote(reason)) }
                 } }
             }
         }
@@ -76,13 +78,13 @@ pub(super) async fn proxies(console: &Console, service: &str) -> Markup {
         t("Configuration", "配置"),
     ];
     let proxies = html! { @if !service.proxies.is_empty() { (table(&titles, &rows)) } };
-    card(title(), &html! { (rules(service)) (proxies) })
+    card(title(), &html! { (rules(service, user)) (proxies) })
 }
 
 fn title() -> &'static str {
     t("Mesh", "服务网格")
 }
 
-fn rules(service: &ServiceSummary) -> Markup {
-    html! { @for rule in &service.rules { div { (rule) } } }
+fn rules(service: &ServiceSummary, user: &User) -> Markup {
+    html! { @for rule in &service.rules { div { (user.quote(rule)) } } }
 }

@@ -1,7 +1,6 @@
 //! All namespaces, and the services and documents of one.
 
 use catena_middleware::Result;
-use catena_registry::Discovery;
 use maud::{Markup, html};
 
 use super::{documents::link_of, services::registered};
@@ -12,7 +11,6 @@ use crate::{
     language::t,
     namespace::{self, FIELD},
     params::{Params, link_to},
-    sources::store::document_error,
     timeouts::part,
     user::User,
     view::{Page, Paging, field, hidden, table, try_card},
@@ -68,21 +66,18 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
 
 /// The names of the services, and the instances of the chosen one.
 async fn services(console: &Console, user: &User, params: &Params) -> Result<Markup> {
-    let mut all = console
-        .store
-        .read_open_registry(|registry| Box::pin(async move { registry.services().await }))
-        .await?;
-    all.retain(|service| !service.name.as_str().starts_with("catena-"));
+    let mut all = console.store.open_services().await?;
+    all.retain(|service| !service.as_str().starts_with("catena-"));
 
     let chosen = params.text("service");
     let instances = match chosen.is_empty() {
         true => None,
-        false => Some(console.store.instances(&chosen).await?),
+        false => Some(console.store.instances(&chosen, user).await?),
     };
     Ok(html! {
         @if all.is_empty() { p.muted { (t("None.", "无。")) } }
         p.row {
-            @for name in all.iter().map(|service| service.name.as_str()) {
+            @for name in all.iter().map(|service| service.as_str()) {
                 a.tab href=(params.link_with("service", name)) aria-current=[(name == chosen).then_some("true")] { (name) }
             }
         }
@@ -91,12 +86,7 @@ async fn services(console: &Console, user: &User, params: &Params) -> Result<Mar
 }
 
 async fn documents(console: &Console, id: &str, params: &Params) -> Result<Markup> {
-    let names = console
-        .store
-        .documents
-        .document_names(id)
-        .await
-        .map_err(document_error)?;
+    let names = console.store.document_names(id).await?;
 
     let names = names.iter().filter_map(|name| {
         Some((

@@ -272,7 +272,7 @@ pub(super) async fn dead(console: &Console, user: &User, params: &Params) -> Res
     let content = html! {
         section.card {
             @if !found.is_empty() { (action(user, &["replay", "discard"], &[("topic", &topic), ("group", &group)])) }
-            (letters(&found))
+            (letters(&found, user))
         }
     };
     Ok(Page::new(
@@ -281,13 +281,13 @@ pub(super) async fn dead(console: &Console, user: &User, params: &Params) -> Res
     ))
 }
 
-pub(crate) fn letters(letters: &[Delivery]) -> Markup {
+pub(crate) fn letters(letters: &[Delivery], user: &User) -> Markup {
     let rows = html! {
         @for Delivery { message, .. } in letters {
             tr {
                 td { (message.key) }
-                td { code { (shorten(&hide(&String::from_utf8_lossy(&message.payload)), PAYLOAD_CHARS_MAX)) } }
-                td { (message.headers.get(dead_letters::ERROR).map(|error| hide(error)).unwrap_or_default()) }
+                td { code { (shorten(&hide(user.quote(&String::from_utf8_lossy(&message.payload))), PAYLOAD_CHARS_MAX)) } }
+                td { (message.headers.get(dead_letters::ERROR).map(|error| hide(user.quote(error))).unwrap_or_default()) }
             }
         }
     };

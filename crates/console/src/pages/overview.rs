@@ -18,6 +18,7 @@ use crate::{
     params::Params,
     sources::store::Cluster,
     timeouts::{PART_TIMEOUT, part},
+    user::User,
     view::{
         Page, Paging, Tone, badge, bytes, card, figure_cells, figure_titles, graph, is_failing,
         notice, percent, problem, shorten, table, try_card,
@@ -31,7 +32,7 @@ const PAGE_EDGES: usize = 100;
 const ALERTS_SHOWN: usize = 3;
 const LAST_CHANGES: usize = 5;
 
-pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
+pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let minutes: u32 = params.optional("minutes")?.unwrap_or(1).max(1);
     let store = ready(console.store.health.borrow().checks(catena_util::now_ms()));
     let (mut checks, closed, topology, cluster, mut incidents, changes, regions) = tokio::join!(
@@ -42,16 +43,12 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
             store,
             PART_TIMEOUT
         )),
-        health::closed_sites(
-            &console.store.documents,
-            console.store.namespace(),
-            PART_TIMEOUT
-        ),
+        closed_sites(console, user),
         part(console.collector.topology(PERIOD * minutes)),
         part(console.store.cluster()),
         part(console.collector.incidents()),
-        change_log::read(console, LAST_CHANGES),
-        regions::overview(console),
+        change_log::read(console, user, LAST_CHANGES),
+        regions::overview(console, user),
     );
 
     checks.extend(closed);
@@ -75,7 +72,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
                 p { a href="alerts" { (t("Further incidents: ", "更多事件：")) (open.len() - ALERTS_SHOWN) } }
             }
         }
-        div #health { (health_card(&checks)) }
+        div #health { (health_card(&checks, user)) }
         (regions)
         section.card {
             div.row {
@@ -107,8 +104,16 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     Ok(Page::new(t("Overview", "概览"), content))
 }
 
+/// These checks are named after the hosts in the gateway's documents.
+async fn closed_sites(console: &Console, user: &User) -> Vec<Check> {
+    let Ok(values) = console.store.values(user) else {
+        return Vec::new();
+    };
+    health::closed_sites(values.documents(), console.store.namespace(), PART_TIMEOUT).await
+}
+
 /// The problems, and the other checks on request. Open incidents have their own place on the page.
-fn health_card(checks: &[Check]) -> Markup {
+fn health_card(checks: &[Check], user: &User) -> Markup {
     let mut checks = health::summary(checks);
     checks.retain(|it| it.name != "incident");
 
@@ -116,22 +121,22 @@ fn health_card(checks: &[Check]) -> Markup {
     let (failures, warnings): (Vec<_>, Vec<_>) =
         bad.into_iter().partition(|it| it.state == State::Failure);
     let content = html! {
-        @if !failures.is_empty() { (checks_table(&failures)) }
+        @if !failures.is_empty() { (checks_table(&failures, user)) }
         @if !warnings.is_empty() {
             details #warnings open[warnings.len() <= ALERTS_SHOWN] {
                 summary { (t("Warnings: ", "警告：")) (warnings.len()) }
-                (checks_table(&warnings))
+                (checks_table(&warnings, user))
             }
         }
         details #passed-checks {
             summary { (t("Checks that pass", "通过的检查")) }
-            (checks_table(&good))
+            (checks_table(&good, user))
         }
     };
     card(t("Health", "健康状况"), &content)
 }
 
-fn checks_table(checks: &[Check]) -> Markup {
+fn checks_table(checks: &[Check], user: &User) -> Markup {
     let rows = html! {
         @for check in checks {
             tr {
@@ -144,7 +149,10 @@ fn checks_table(checks: &[Check]) -> Markup {
                     }
                 }
                 td { (check.name) " " (check.subject) }
-                td { (check.detail) div.muted { (check.advice) } }
+                td {
+                    @if check.state == State::Ok { (check.detail) } @else { (alerts::check_text(check.name, &check.detail, user)) }
+                    div.muted { (alerts::check_text(check.name, &check.advice, user)) }
+                }
             }
         }
     };

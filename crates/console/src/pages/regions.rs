@@ -9,10 +9,11 @@ use crate::{
     language::t,
     secrets::hide,
     timeouts::part,
+    user::User,
     view::{Tone, badge, card, notice, seconds, table},
 };
 
-pub(super) async fn overview(console: &Console) -> Markup {
+pub(super) async fn overview(console: &Console, user: &User) -> Markup {
     // The other parts of the page show the errors of the store.
     let read = part(async { Status::read(&console.app).await.map_err(Error::internal) });
     let Ok(Some(status)) = read.await else {
@@ -27,16 +28,15 @@ pub(super) async fn overview(console: &Console) -> Markup {
         t("Lag of the mirror", "镜像延迟"),
     ];
 
-    let rows =
-        html! { @for region in status.rows() { (row(&region, region.name == status.region)) } };
+    let rows = html! { @for region in status.rows() { (row(&region, region.name == status.region, user)) } };
     let content = html! {
-        @if !status.problem.is_empty() { (notice(&hide(&status.problem))) }
+        @if !status.problem.is_empty() { (notice(&hide(user.quote(&status.problem)))) }
         (table(&titles, &rows))
     };
     html! { div #regions { (card(t("Regions", "区域"), &content)) } }
 }
 
-fn row(region: &Row, is_own: bool) -> Markup {
+fn row(region: &Row, is_own: bool, user: &User) -> Markup {
     let (tone, chinese) = match region.health {
         Health::Up => (Tone::Good, "正常"),
         Health::Drained => (Tone::Warning, "已摘流"),
@@ -50,7 +50,7 @@ fn row(region: &Row, is_own: bool) -> Markup {
             td {
                 (badge(tone, t(region.health.text(), chinese)))
                 @if region.is_writer { " " (badge(Tone::Plain, t("writer", "写入区域"))) }
-                div.muted { (hide(&region.problem)) }
+                div.muted { (hide(user.quote(&region.problem))) }
             }
             td { (region.clients_go_to) }
             td { (region.reported_down_by.join(", ")) }

@@ -38,10 +38,10 @@ fn by_name<'a>(
     params: &'a Params,
 ) -> BoxFuture<'a, Result<Page>> {
     match name {
-        "" => Box::pin(overview::page(console, params)),
-        "services" => Box::pin(services::list(console, params)),
+        "" => Box::pin(overview::page(console, user, params)),
+        "services" => Box::pin(services::list(console, user, params)),
         "service" => Box::pin(services::one(console, user, params)),
-        "charts" => Box::pin(charts::page(console, params)),
+        "charts" => Box::pin(charts::page(console, user, params)),
         "routes" => Box::pin(super::routes::page(console, user, params)),
         "keys" => Box::pin(keys::list(console, user, params)),
         "leases" => Box::pin(super::leases::page(console, params)),
@@ -59,8 +59,8 @@ fn by_name<'a>(
         "dead-letters" => Box::pin(orders::dead(console, user, params)),
         "alerts" => Box::pin(alerts::page(console, user)),
         "api" => Box::pin(api::page(console, user, params)),
-        "search" => Box::pin(search::page(console, params)),
-        "changes" => Box::pin(changes::page(console, params)),
+        "search" => Box::pin(search::page(console, user, params)),
+        "changes" => Box::pin(changes::page(console, user, params)),
         _ => Box::pin(async { Err(not_found(name)) }),
     }
 }

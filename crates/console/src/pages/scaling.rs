@@ -9,6 +9,7 @@ use crate::{
     language::t,
     params::link_to,
     timeouts::part,
+    user::User,
     view::{Tone, badge, card, table, time},
 };
 
@@ -22,12 +23,12 @@ async fn records(console: &Console) -> Vec<Record> {
     part(read).await.unwrap_or_default()
 }
 
-pub(super) async fn overview(console: &Console) -> Markup {
+pub(super) async fn overview(console: &Console, user: &User) -> Markup {
     let records = records(console).await;
-    html! { @if !records.is_empty() { (card(t("Autoscaling", "自动扩缩容"), &counts(&records))) } }
+    html! { @if !records.is_empty() { (card(t("Autoscaling", "自动扩缩容"), &counts(&records, user))) } }
 }
 
-pub(super) async fn decisions(console: &Console, service: &str) -> Markup {
+pub(super) async fn decisions(console: &Console, user: &User, service: &str) -> Markup {
     let mut records = records(console).await;
     records.retain(|record| record.service == service);
     let Some(record) = records.first() else {
@@ -53,17 +54,17 @@ pub(super) async fn decisions(console: &Console, service: &str) -> Markup {
     ];
     card(
         t("Autoscaling", "自动扩缩容"),
-        &html! { (counts(&records)) (table(&titles, &rows)) },
+        &html! { (counts(&records, user)) (table(&titles, &rows)) },
     )
 }
 
-fn counts(records: &[Record]) -> Markup {
+fn counts(records: &[Record], user: &User) -> Markup {
     let rows = html! {
         @for record in records {
             @let tone = if record.ready < record.desired { Tone::Warning } else { Tone::Good };
             tr {
                 td { a href=(link_to("service", "name", &record.service)) { (record.service) } }
-                td { (badge(tone, &format!("{} / {}", record.ready, record.desired))) div.muted { (record.problem) } }
+                td { (badge(tone, &format!("{} / {}", record.ready, record.desired))) div.muted { (user.quote(&record.problem)) } }
                 td { (record.min) " – " (record.max) }
                 td { (record.load()) }
             }

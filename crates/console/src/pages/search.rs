@@ -12,12 +12,13 @@ use crate::{
     secrets::hide,
     sources::keys::Entry,
     timeouts::part,
+    user::User,
     view::{Page, card, try_card},
 };
 
 const SERVICES_MAX: usize = 100;
 
-pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
+pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let text = params.text("q");
     if text.is_empty() {
         return Err(invalid(t(
@@ -31,7 +32,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         console.chain.order(&text).await
     };
     let (keys, (services, _), order, trace) = tokio::join!(
-        console.store.search(&text, params.bytes("from")),
+        console.store.search(&text, params.bytes("from"), user),
         services::names(console),
         part(order),
         part(console.collector.trace(&text)),
@@ -48,8 +49,8 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
 
     let prefix = console.store.prefix("config");
     let documents = keys.iter().flat_map(|it| &it.entries).filter_map(|entry| {
-        let Entry::Key(kv) = entry else { return None };
-        let (app, name) = str::from_utf8(&kv.key)
+        let Entry::Key(key) = entry else { return None };
+        let (app, name) = str::from_utf8(&key.name)
             .ok()?
             .strip_prefix(&prefix)?
             .split_once('/')?;
@@ -73,7 +74,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
         @for (title, links) in groups.iter().filter(|(_, links)| !links.is_empty()) {
             (card(title, &html! { ul { @for (link, text) in links { li { a href=(link) { (text) } } } } }))
         }
-        (try_card(t("Keys and values", "键和值"), &keys, |keys| keys::entries(keys, params)))
+        (try_card(t("Keys and values", "键和值"), &keys, |keys| keys::entries(keys, user, params)))
     };
     Ok(Page::new(t("Search", "搜索"), content).once())
 }

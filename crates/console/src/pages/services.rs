@@ -15,7 +15,6 @@ use maud::{Markup, html};
 use super::{canary, mesh, overview::PERIOD, scaling};
 use crate::{
     console::Console,
-    errors::unavailable,
     language::t,
     params::{Params, link, link_to},
     secrets::{hide, hide_value},
@@ -54,12 +53,12 @@ fn node<'a>(topology: &'a Result<Topology>, name: &str) -> Option<&'a Node> {
         .find(|node| node.name == name)
 }
 
-pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
+pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let ((names, topology), lost, scaling, mesh) = tokio::join!(
         names(console),
         lost_services(&console.app, PART_TIMEOUT),
-        scaling::overview(console),
-        mesh::overview(console)
+        scaling::overview(console, user),
+        mesh::overview(console, user)
     );
     let mut names = names?;
     names.extend(lost.iter().cloned());
@@ -67,19 +66,14 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
     let searches_all = params.text("layouts") == "all";
     let mut unreadable = Vec::new();
     if searches_all {
-        let listing = console
-            .store
-            .registry()?
-            .listing()
-            .await
-            .map_err(unavailable)?;
+        let listing = console.store.search_services(user).await?;
         names.extend(listing.services.iter().map(ToString::to_string));
         unreadable = listing.unreadable;
     }
 
     let paging = Paging::new(params, names.len(), PAGE_SERVICES)?;
     let names = &Vec::from_iter(names)[paging.range];
-    let instances = join_all(names.iter().map(|name| console.store.instances(name))).await;
+    let instances = join_all(names.iter().map(|name| console.store.instances(name, user))).await;
     let rows = html! {
         @for (name, instances) in names.iter().zip(&instances) {
             @let node = node(&topology, name);
@@ -165,17 +159,17 @@ pub(crate) fn state(instance: &Instance) -> Markup {
 pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let name = params.text("name");
     let (instances, lost, topology, mut processes, scaling, mesh) = tokio::join!(
-        console.store.instances(&name),
+        console.store.instances(&name, user),
         lost_services(&console.app, PART_TIMEOUT),
         part(console.collector.topology(PERIOD)),
         part(console.collector.processes()),
-        scaling::decisions(console, &name),
-        mesh::proxies(console, &name),
+        scaling::decisions(console, user, &name),
+        mesh::proxies(console, user, &name),
     );
 
     let (canary, gateway_routes) = tokio::join!(
         canary::card(console, user, &name, topology.as_ref().ok()),
-        super::routes::to_service(console, &name, node(&topology, GATEWAY)),
+        super::routes::to_service(console, user, &name, node(&topology, GATEWAY)),
     );
     let node = node(&topology, &name);
     let paging = Paging::new(
@@ -208,7 +202,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         p.row {
             a.button href=(link_to("charts", "service", &name)) { (t("Charts", "图表")) }
             a.button href=(link_to("traces", "service", &name)) { (t("Traces", "链路")) }
-            a.button href=(link_to("documents", "app", console.store.documents.main_name(&name))) { (t("Documents", "配置文档")) }
+            a.button href=(link_to("documents", "app", console.store.main_name(&name))) { (t("Documents", "配置文档")) }
         }
         (card(t("Instances", "实例"), &instances))
         div { (canary) }

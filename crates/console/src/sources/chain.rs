@@ -93,7 +93,7 @@ impl Chain {
     /// A call with the key of the chain. An existing key is read without a quorum.
     async fn order_request<T>(&self, message: T) -> Result<Request<T>> {
         let name = self.service.module.registered_name();
-        if self.store.instances(name).await?.is_empty() {
+        if self.store.stored_instances(name).await?.is_empty() {
             return Err(unavailable(t(
                 "no order service is running",
                 "订单服务未运行",

@@ -7,10 +7,7 @@ use catena_registry::config::{self, DocumentName, DocumentVersion, Format, GrayR
 use catena_util::{secrets::document::has_signing_keys, task::try_join_all};
 use serde_json::Value;
 
-use super::{
-    protected::survives_text_area,
-    store::{Store, document_error},
-};
+use super::{protected::survives_text_area, store::document_error, values::Values};
 use crate::secrets::{HIDDEN, hide, is_auth_document};
 
 /// A document, if it exists, and its canaries.
@@ -23,7 +20,8 @@ pub(crate) struct Current {
 }
 
 impl Current {
-    pub(crate) async fn read(store: &Store, name: &DocumentName) -> Result<Self> {
+    pub(crate) async fn read(values: Values<'_>, name: &DocumentName) -> Result<Self> {
+        let store = values.store;
         // Read first: if the document changes in between, an edit is refused.
         let key = store.get(format!("/config/v1/{name}")).await?;
         let document = match store.documents.get(name).await {
@@ -40,11 +38,17 @@ impl Current {
     }
 
     /// The documents of some applications and their profiles. In each, a later one is stronger.
-    pub(crate) async fn read_all(store: &Store, apps: &[&str]) -> Result<Vec<Self>> {
-        let names = store.documents.document_names(store.namespace());
-        let mut names = names.await.map_err(document_error)?;
+    pub(crate) async fn read_all(values: Values<'_>, apps: &[&str]) -> Result<Vec<Self>> {
+        let store = values.store;
+        let mut names = store.document_names(store.namespace()).await?;
         names.retain(|name| apps.contains(&name.app().app().split('@').next().unwrap_or_default()));
-        try_join_all(names.iter().map(|name| Self::read(store, name))).await
+        try_join_all(names.iter().map(|name| Self::read(values, name))).await
+    }
+
+    /// `None` if it does not exist.
+    pub(crate) fn version(&self) -> Option<(u64, Format)> {
+        let meta = &self.document.as_ref()?.meta;
+        Some((meta.version, meta.format))
     }
 
     pub(crate) fn format(&self) -> Format {

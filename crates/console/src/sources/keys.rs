@@ -11,7 +11,10 @@ use catena_middleware::Result;
 use catena_util::task::spawn_blocking;
 
 use super::store::Store;
-use crate::secrets::{closed_prefix, hide_value};
+use crate::{
+    secrets::{closed_prefix, hide_value},
+    user::User,
+};
 
 /// The most entries on a page.
 const ENTRIES_MAX: usize = 100;
@@ -30,7 +33,43 @@ const VERSIONS_MAX: usize = 20;
 pub(crate) enum Entry {
     /// A prefix that ends with `/`.
     Folder(Bytes),
-    Key(KeyValueView),
+    Key(Key),
+}
+
+/// A version of a key, as one user may see it.
+pub(crate) struct Key {
+    pub(crate) name: Bytes,
+    /// `None` if the user may not see values.
+    pub(crate) value: Option<Bytes>,
+    pub(crate) size: usize,
+    pub(crate) lease: i64,
+    pub(crate) version: i64,
+    pub(crate) create_revision: i64,
+    pub(crate) mod_revision: i64,
+}
+
+impl Key {
+    fn new(kv: KeyValueView, user: &User) -> Self {
+        Self {
+            name: kv.key,
+            size: kv.value.len(),
+            value: user.sees_values.then_some(kv.value),
+            lease: kv.lease,
+            version: kv.version,
+            create_revision: kv.create_revision,
+            mod_revision: kv.mod_revision,
+        }
+    }
+
+    /// A search must not look at more than the user may see, or its results would spell out the rest.
+    fn matches(&self, text: &str) -> bool {
+        let contains = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_lowercase().contains(text);
+        // Hiding is slow, so it comes last.
+        let has_text =
+            |value: &[u8]| contains(value) && contains(hide_value(&self.name, value).as_bytes());
+        let is_found = contains(&self.name) || self.value.as_deref().is_some_and(has_text);
+        is_found && closed_prefix(&self.name).is_none()
+    }
 }
 
 #[derive(Default)]
@@ -42,7 +81,7 @@ pub(crate) struct Listing {
 
 impl Store {
     /// The keys and folders directly below a prefix.
-    pub(crate) async fn list(&self, prefix: &[u8], from: &[u8]) -> Result<Listing> {
+    pub(crate) async fn list(&self, prefix: &[u8], from: &[u8], user: &User) -> Result<Listing> {
         let (begun, mut listing) = (Instant::now(), Listing::default());
         let mut cursor = Cursor::new(prefix, from);
         let mut size = ENTRIES_MAX;
@@ -60,7 +99,7 @@ impl Store {
                         listing.entries.push(Entry::Folder(folder));
                     }
                     (None, _) if closed_prefix(&kv.key).is_some() => {}
-                    (None, _) => listing.entries.push(Entry::Key(kv)),
+                    (None, _) => listing.entries.push(Entry::Key(Key::new(kv, user))),
                 }
             }
 
@@ -76,25 +115,27 @@ impl Store {
     }
 
     /// The keys whose name or visible value contains a text, in any letter case.
-    pub(crate) async fn search(&self, text: &str, from: &[u8]) -> Result<Listing> {
+    pub(crate) async fn search(&self, text: &str, from: &[u8], user: &User) -> Result<Listing> {
         let (begun, mut listing) = (Instant::now(), Listing::default());
         let (mut cursor, text) = (Cursor::new(b"", from), text.to_lowercase());
         let mut size = ENTRIES_MAX;
         while cursor.next.is_some() && begun.elapsed() < SEARCH_TIME {
-            let (mut batch, text) = (cursor.read(self, size).await?, text.clone());
-            let bytes: usize = batch.iter().map(|kv| kv.value.len()).sum();
+            let batch = cursor.read(self, size).await?.into_iter();
+            let mut batch: Vec<Key> = batch.map(|kv| Key::new(kv, user)).collect();
+            let bytes: usize = batch.iter().map(|key| key.size).sum();
             size = (size * BATCH_BYTES / bytes.max(1)).clamp(1, BATCH_KEYS_MAX);
 
+            let text = text.clone();
             let found = spawn_blocking(move || {
-                batch.retain(|kv| matches(kv, &text));
+                batch.retain(|key| key.matches(&text));
                 batch
             });
-            for kv in found.await.map_err(catena_middleware::Error::internal)? {
+            for key in found.await.map_err(catena_middleware::Error::internal)? {
                 if listing.entries.len() == ENTRIES_MAX {
-                    listing.next = Some(kv.key);
+                    listing.next = Some(key.name);
                     return Ok(listing);
                 }
-                listing.entries.push(Entry::Key(kv));
+                listing.entries.push(Entry::Key(key));
             }
         }
 
@@ -103,7 +144,7 @@ impl Store {
     }
 
     /// The versions of a key that are not compacted, the current one first.
-    pub(crate) async fn versions(&self, key: &[u8]) -> Result<Vec<KeyValueView>> {
+    pub(crate) async fn versions(&self, key: &[u8], user: &User) -> Result<Vec<Key>> {
         if key.is_empty() || closed_prefix(key).is_some() {
             return Ok(Vec::new());
         }
@@ -119,15 +160,8 @@ impl Store {
                 _ => break,
             }
         }
-        Ok(versions)
+        Ok(versions.into_iter().map(|kv| Key::new(kv, user)).collect())
     }
-}
-
-fn matches(kv: &KeyValueView, text: &str) -> bool {
-    let contains = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_lowercase().contains(text);
-    // Hiding is slow, so it comes last.
-    let is_in_value = || contains(&kv.value) && contains(hide_value(&kv.key, &kv.value).as_bytes());
-    (contains(&kv.key) || is_in_value()) && closed_prefix(&kv.key).is_none()
 }
 
 /// A position in a range. It is never within a closed prefix: links contain it, and a position that

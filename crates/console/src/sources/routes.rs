@@ -7,7 +7,7 @@ use catena_middleware::{
 use catena_registry::balance::Selector;
 use serde_json::Value;
 
-use super::store::Store;
+use super::values::Values;
 use crate::{errors::unavailable, language::t, secrets::hide_value, timeouts::part};
 
 /// The gateway's name as a service, as an application, and as a table in documents.
@@ -18,7 +18,8 @@ pub(crate) const ROUTES: &str = "/gateway/routes";
 pub(crate) const POLICIES: &str = "/gateway/policies/paths";
 
 /// The documents that gateways follow, merged. As there, the last valid version replaces an invalid one.
-pub(crate) async fn settings(store: &Store) -> Result<Value> {
+pub(crate) async fn settings(values: Values<'_>) -> Result<Value> {
+    let store = values.store;
     let text = t(
         "the gateway's documents cannot be read",
         "无法读取网关的文档",

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::{
     document::Current,
     routes::{Entry, GATEWAY, ROUTES, Rule, list},
-    store::Store,
+    values::Values,
 };
 use crate::language::t;
 
@@ -143,10 +143,10 @@ impl<'a> Split<'a> {
     }
 }
 
-impl Store {
+impl Values<'_> {
     /// The instances of a service, and of the other services in its splits.
     pub(crate) async fn instances_in(
-        &self,
+        self,
         service: &str,
         splits: &[Split<'_>],
     ) -> Result<Instances> {
@@ -158,7 +158,7 @@ impl Store {
         // A name can be a placeholder.
         for name in names {
             if ServiceName::lenient(name).is_ok() {
-                instances.insert(name.to_owned(), self.instances(name).await?);
+                instances.insert(name.to_owned(), self.store.stored_instances(name).await?);
             }
         }
         Ok(instances)

@@ -1,4 +1,5 @@
-//! [`Store`]: keys, documents, the registry and the members.
+//! [`Store`]: keys, documents, the registry and the members. The methods that return values are private to
+//! `sources`.
 
 use std::sync::{Arc, OnceLock};
 
@@ -20,16 +21,18 @@ use catena_middleware::{Error, Result};
 use catena_registry::{
     Discovery, Instance, Registry, RegistryOptions, ServiceName,
     config::{self, ConfigCenter},
-    discover::OtherKey,
+    discover::{Listing, OtherKey},
 };
 use futures_util::{TryFutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 
 use super::read_only::ReadOnly;
 use crate::{
+    KEY_ROOT,
     errors::{failure, invalid, unavailable},
     namespace,
     timeouts::part,
+    user::User,
 };
 
 /// Pages that refresh at the same time share one search for services.
@@ -54,9 +57,8 @@ pub(crate) struct Store {
     status: StatusSource,
     pub(crate) health: StoreHealth,
     reader: Arc<dyn Kv>,
-    /// For reading documents, and for checking changes without storing them.
-    pub(crate) documents: ConfigCenter,
-    pub(crate) publisher: ConfigCenter,
+    pub(super) documents: ConfigCenter,
+    pub(super) publisher: ConfigCenter,
     /// Works without a quorum. It is created on first use, because it polls the store.
     registry: OnceLock<Result<Registry, String>>,
     last_services: Mutex<Option<Vec<ServiceName>>>,
@@ -89,7 +91,7 @@ impl Store {
     }
 
     /// It can only read.
-    pub(crate) fn reader(&self) -> Arc<dyn Kv> {
+    pub(super) fn reader(&self) -> Arc<dyn Kv> {
         self.reader.clone()
     }
 
@@ -102,13 +104,33 @@ impl Store {
         format!("/{root}/v1/{}/", self.app.namespace())
     }
 
-    pub(crate) async fn range(&self, request: pb::RangeRequest) -> Result<Vec<KeyValueView>> {
+    pub(super) async fn range(&self, request: pb::RangeRequest) -> Result<Vec<KeyValueView>> {
         let response = part(async { self.reader.range(request).await.map_err(unavailable) });
         Ok(response.await?.kvs.iter().map(pb::KeyValue::view).collect())
     }
 
-    pub(crate) async fn get(&self, key: impl Into<Bytes>) -> Result<Option<KeyValueView>> {
+    pub(super) async fn get(&self, key: impl Into<Bytes>) -> Result<Option<KeyValueView>> {
         Ok(self.range(request::get(key)).await?.pop())
+    }
+
+    /// The keys of a range. Only the records of publications and the log of changes keep their values.
+    pub(crate) async fn records(&self, request: pb::RangeRequest) -> Result<Vec<KeyValueView>> {
+        let prefixes = ["config-meta", KEY_ROOT].map(|root| self.prefix(root));
+        let mut found = self.range(request).await?;
+        for kv in &mut found {
+            if !prefixes
+                .iter()
+                .any(|prefix| kv.key.starts_with(prefix.as_bytes()))
+            {
+                kv.value = Bytes::new();
+            }
+        }
+        Ok(found)
+    }
+
+    /// The size of a key's value; `None` if the key does not exist.
+    pub(crate) async fn size(&self, key: String) -> Result<Option<usize>> {
+        Ok(self.get(key).await?.map(|kv| kv.value.len()))
     }
 
     /// The ids of all leases, sorted.
@@ -131,7 +153,7 @@ impl Store {
         response.await.map_err(unavailable)
     }
 
-    pub(crate) fn registry(&self) -> Result<&Registry> {
+    pub(super) fn registry(&self) -> Result<&Registry> {
         let registry = self.registry.get_or_init(|| {
             let options = RegistryOptions {
                 namespace: self.app.namespace().to_owned(),
@@ -151,7 +173,7 @@ impl Store {
     }
 
     /// Reads the registry of the open namespace, which is followed only meanwhile.
-    pub(crate) async fn read_open_registry<T: Send>(
+    async fn read_open_registry<T: Send>(
         &self,
         read: impl FnOnce(Registry) -> BoxFuture<'static, catena_registry::Result<T>>,
     ) -> Result<T> {
@@ -175,6 +197,26 @@ impl Store {
         }
     }
 
+    /// The services of the open namespace.
+    pub(crate) async fn open_services(&self) -> Result<Vec<ServiceName>> {
+        let read =
+            self.read_open_registry(|registry| Box::pin(async move { registry.services().await }));
+        Ok(read
+            .await?
+            .into_iter()
+            .map(|service| service.name)
+            .collect())
+    }
+
+    /// Searches the whole store for services, and for registrations that cannot be read.
+    pub(crate) async fn search_services(&self, user: &User) -> Result<Listing> {
+        let mut listing = self.registry()?.listing().await.map_err(unavailable)?;
+        for unreadable in &mut listing.unreadable {
+            unreadable.reason = user.quote(&unreadable.reason).to_owned();
+        }
+        Ok(listing)
+    }
+
     /// The keys under which clients of other frameworks find an instance.
     pub(crate) async fn other_keys(&self, instance: &Instance) -> Result<Vec<OtherKey>> {
         let Instance { service, id, .. } = instance.clone();
@@ -187,7 +229,29 @@ impl Store {
             .unwrap_or_default())
     }
 
-    pub(crate) async fn instances(&self, service: &str) -> Result<Arc<[Arc<Instance>]>> {
+    /// Without the right to values, an instance has only its id, its version, its state and its weight.
+    pub(crate) async fn instances(
+        &self,
+        service: &str,
+        user: &User,
+    ) -> Result<Arc<[Arc<Instance>]>> {
+        let instances = self.stored_instances(service).await?;
+        if user.sees_values {
+            return Ok(instances);
+        }
+
+        let outline = |stored: &Arc<Instance>| {
+            let mut instance = Instance::new(stored.service.clone(), &stored.id, Vec::new());
+            instance.version.clone_from(&stored.version);
+            instance.status = stored.status;
+            instance.enabled = stored.enabled;
+            instance.weight = stored.weight;
+            Arc::new(instance)
+        };
+        Ok(instances.iter().map(outline).collect())
+    }
+
+    pub(super) async fn stored_instances(&self, service: &str) -> Result<Arc<[Arc<Instance>]>> {
         let service = ServiceName::lenient(service).map_err(invalid)?;
         if namespace::open().is_some() {
             let read = self.read_open_registry(|registry| {

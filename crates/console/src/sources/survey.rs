@@ -2,7 +2,7 @@
 
 use catena_app::{
     App, Keyring,
-    module::{Context, Documents, Module, Offer, Values},
+    module::{self, Context, Documents, Module, Offer},
 };
 use catena_collector::{ProcessReport, health::failing_settings};
 use catena_gateway::{
@@ -12,13 +12,13 @@ use catena_gateway::{
 use catena_middleware::Result;
 use catena_registry::config::{Config, ConfigOptions, StoreOptions};
 
-use super::{routes::GATEWAY, store::Store};
+use super::{routes::GATEWAY, values::Values};
 use crate::errors::unavailable;
 
 /// The console takes its own flags for those of the gateways, as they are in a cluster.
 pub(crate) struct Surveyor {
     app: App,
-    values: Values,
+    values: module::Values,
     keyring: Keyring,
     modules: &'static [&'static dyn Module],
 }
@@ -36,9 +36,10 @@ impl Surveyor {
     /// `processes` are the reports in the collector.
     pub(crate) async fn survey(
         &self,
-        store: &Store,
+        values: Values<'_>,
         processes: &[ProcessReport],
     ) -> Result<Survey> {
+        let store = values.store;
         let source = Documents::source(&GatewayModule, &self.values, GatewayModule::read_tables);
         let (layers, parser) =
             source.ok_or_else(|| unavailable("the gateway follows no documents"))?;

@@ -17,5 +17,5 @@ pub(crate) use graph::graph;
 pub(crate) use page::Page;
 pub(crate) use widgets::{
     Paging, Tone, action, action_title, badge, card, field, figure_cells, figure_titles, hidden,
-    is_failing, notice, problem, select, table, try_card,
+    is_failing, notice, problem, select, table, try_card, values_notice,
 };

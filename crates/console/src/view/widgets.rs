@@ -7,7 +7,12 @@ use catena_middleware::{Error, Result};
 use maud::{Markup, html};
 
 use super::{millis, percent, rate};
-use crate::{language::t, params::Params, secrets::hide, user::User};
+use crate::{
+    language::t,
+    params::Params,
+    secrets::hide,
+    user::{User, VALUES_SCOPE},
+};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Tone {
@@ -29,6 +34,15 @@ pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
 
 pub(crate) fn notice(text: &str) -> Markup {
     html! { p.notice { (text) } }
+}
+
+/// Takes the place of values that the user may not see.
+pub(crate) fn values_notice() -> Markup {
+    let text = t(
+        "To see the values of keys and documents, you need the scope ",
+        "查看键和配置文档的值需要权限 ",
+    );
+    html! { p.muted { (text) code { (VALUES_SCOPE) } } }
 }
 
 pub(crate) fn problem(error: &Error) -> Markup {

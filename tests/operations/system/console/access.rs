@@ -118,7 +118,7 @@ async fn reading_and_changing_need_their_scopes(chain: &mut Chain) -> Result<()>
     assert_eq!(bob.post("apply", &change).await?.status, 200);
     reader.wait_for("changes", "<td>bob</td>").await?;
     let page = reader
-        .wait_for("document?app=shop&name=main.yaml", "a: 1")
+        .wait_for("document?app=shop&name=main.yaml", "Version 1")
         .await?;
     assert!(!page.contains("<textarea"), "{page}");
 

@@ -10,6 +10,7 @@ mod outages;
 mod routes;
 mod stored_text;
 mod trace_logs;
+mod values;
 
 use anyhow::Result;
 use framework::Suite;
@@ -29,6 +30,7 @@ const CASES: &[&[Case]] = &[
     routes::CASES,
     stored_text::CASES,
     trace_logs::CASES,
+    values::CASES,
 ];
 
 pub(crate) fn add(suite: &mut Suite) {

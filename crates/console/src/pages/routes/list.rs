@@ -15,6 +15,7 @@ use crate::{
     secrets::hide,
     sources::routes::{GATEWAY, ROUTES, Rule, settings, text, texts},
     timeouts::part,
+    user::User,
     view::{Tone, badge, figure_cells, figure_titles, percent, table},
 };
 
@@ -91,10 +92,14 @@ pub(super) fn entries<'a>(routes: &'a [Rule<'a>], figures: &'a Figures) -> Vec<E
 /// The card with the routes to a service, if there are any.
 pub(in crate::pages) async fn to_service(
     console: &Console,
+    user: &User,
     name: &str,
     gateway: Option<&Node>,
 ) -> Markup {
-    let settings = settings(&console.store).await.unwrap_or_default();
+    let Ok(values) = console.store.values(user) else {
+        return Markup::default();
+    };
+    let settings = settings(values).await.unwrap_or_default();
     let all = Rule::all(&settings, ROUTES);
     let figures = gateway.map(|it| it.routes.clone()).unwrap_or_default();
     let mut entries = entries(&all, &figures);
@@ -104,7 +109,7 @@ pub(in crate::pages) async fn to_service(
         return Markup::default();
     }
 
-    let survey = part(console.surveyor.survey(&console.store, &[])).await;
+    let survey = part(console.surveyor.survey(values, &[])).await;
     let tables = by_host(&entries, survey.as_ref().ok()).await;
     html! {
         section.card #gateway-routes {

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use catena_collector::topology::Topology;
 use catena_gateway::routing::survey::Survey;
 use catena_middleware::Result;
 use catena_registry::config::SHARED;
@@ -25,7 +26,7 @@ use crate::{
     user::User,
     view::{
         Page, Paging, action_title, card, field, figure_cells, figure_titles, notice, problem,
-        select, table,
+        select, table, try_card, values_notice,
     },
 };
 
@@ -37,19 +38,20 @@ pub(in crate::pages) async fn page(
     user: &User,
     params: &Params,
 ) -> Result<Page> {
+    let Ok(values) = console.store.values(user) else {
+        return page_without_values(console).await;
+    };
     let (settings, documents, topology, processes) = tokio::join!(
-        settings(&console.store),
-        part(Current::read_all(&console.store, &[SHARED, GATEWAY])),
+        settings(values),
+        part(Current::read_all(values, &[SHARED, GATEWAY])),
         part(console.collector.topology(PERIOD)),
         part(console.collector.processes()),
     );
     let (settings, documents) = (settings?, documents.unwrap_or_default());
     let reports = processes.as_deref().unwrap_or_default();
-    let survey = part(console.surveyor.survey(&console.store, reports)).await;
+    let survey = part(console.surveyor.survey(values, reports)).await;
 
-    let mut nodes = topology.iter().flat_map(|it| &it.nodes);
-    let gateway = nodes.find(|it| it.name == GATEWAY);
-    let figures = gateway.map(|it| it.routes.clone()).unwrap_or_default();
+    let figures = topology.as_ref().map(figures).unwrap_or_default();
 
     let routes = Rule::all(&settings, ROUTES);
     let entries = list::entries(&routes, &figures);
@@ -78,6 +80,25 @@ pub(in crate::pages) async fn page(
         (card(t("Other routes with requests in the last minute", "最近一分钟有请求的其他路由"), &others(&entries, &figures)))
     };
     Ok(Page::new(t("Routes and limits", "路由与限流"), content))
+}
+
+/// Routes and limits are parts of documents, so this page has only the gateways' metrics.
+async fn page_without_values(console: &Console) -> Result<Page> {
+    let topology = part(console.collector.topology(PERIOD)).await;
+    let title = t(
+        "Routes with requests in the last minute",
+        "最近一分钟有请求的路由",
+    );
+    let content = html! {
+        (values_notice())
+        (try_card(title, &topology, |topology| others(&[], &figures(topology))))
+    };
+    Ok(Page::new(t("Routes and limits", "路由与限流"), content))
+}
+
+fn figures(topology: &Topology) -> Figures {
+    let gateway = topology.nodes.iter().find(|node| node.name == GATEWAY);
+    gateway.map(|node| node.routes.clone()).unwrap_or_default()
 }
 
 /// The sites in maintenance, and the rules that cover less than they seem to.
