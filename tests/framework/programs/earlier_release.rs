@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 
 use super::root;
 
-const PREVIOUS: &str = "daeb0f99";
+const PREVIOUS: &str = "710f4322";
 
 /// Builds the release before this one, and returns its program.
 pub fn previous_release() -> Result<PathBuf> {

@@ -295,6 +295,11 @@ fn directory_of_0_6_0_keeps_its_settings_and_keys() {
     check_directory_of("daeb0f99");
 }
 
+#[test]
+fn directory_of_0_7_0_keeps_its_settings_and_keys() {
+    check_directory_of("710f4322");
+}
+
 fn check_directory_of(commit: &str) {
     let cluster = Cluster(tempfile::tempdir().unwrap());
     let archive = framework::root().join(format!("tests/upgrade/cluster/{commit}.tar.gz"));

@@ -16,7 +16,7 @@ async fn data_of_earlier_releases_opens_whole(f: &mut Fixture<'_>) -> Result<()>
     let fixtures = framework::root().join("tests/upgrade/fixtures");
     let archives: Vec<_> = fs::read_dir(fixtures)?.collect::<Result<_, _>>()?;
     for release in [
-        "a333e81", "e09f6dc", "eafa137", "466cad8e", "8333ee83", "daeb0f99",
+        "a333e81", "e09f6dc", "eafa137", "466cad8e", "8333ee83", "daeb0f99", "710f4322",
     ] {
         let name = format!("{release}.tar.gz");
         let exists = archives.iter().any(|archive| archive.file_name() == *name);

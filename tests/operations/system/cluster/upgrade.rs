@@ -87,7 +87,7 @@ async fn create_old_cluster(site: &Site, previous: &Path) -> Result<()> {
     fs::create_dir(&folder)?;
     fs::write(folder.join("shop.py"), blocks("Your own programs")?[1])?;
     site.follow("Your own programs").await?;
-    // The previous release does not check services of other frameworks.
+    // A service of another framework, which has no program here.
     site.succeeds("catena etcdctl put /services/stock/1 10.0.0.2:5001")?;
 
     let admin = format!("{CURL} {WITH_TOKEN} https://10.0.0.1:8080/admin");

@@ -16,9 +16,11 @@ pub(crate) const CASES: &[Case] = &[
     case!(open_orders_of_0_4_0_are_completed),
     case!(open_orders_of_0_5_0_are_completed),
     case!(open_orders_of_0_6_0_are_completed),
+    case!(open_orders_of_0_7_0_are_completed),
     case!(backup_of_0_4_0_is_restored),
     case!(backup_of_0_5_0_is_restored),
     case!(backup_of_0_6_0_is_restored),
+    case!(backup_of_0_7_0_is_restored),
 ];
 
 /// M6
@@ -46,6 +48,12 @@ async fn open_orders_of_0_6_0_are_completed(chain: &mut Chain) -> Result<()> {
 }
 
 /// M6
+async fn open_orders_of_0_7_0_are_completed(chain: &mut Chain) -> Result<()> {
+    install_data(chain, "710f4322")?;
+    complete_orders(chain).await
+}
+
+/// M6
 async fn backup_of_0_4_0_is_restored(chain: &mut Chain) -> Result<()> {
     restore_backup(chain, "466cad8e").await
 }
@@ -58,6 +66,11 @@ async fn backup_of_0_5_0_is_restored(chain: &mut Chain) -> Result<()> {
 /// M6
 async fn backup_of_0_6_0_is_restored(chain: &mut Chain) -> Result<()> {
     restore_backup(chain, "daeb0f99").await
+}
+
+/// M6
+async fn backup_of_0_7_0_is_restored(chain: &mut Chain) -> Result<()> {
+    restore_backup(chain, "710f4322").await
 }
 
 async fn restore_backup(chain: &mut Chain, commit: &str) -> Result<()> {
