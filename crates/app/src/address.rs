@@ -4,6 +4,21 @@ use std::net::SocketAddr;
 
 pub use catena_util::default_route_address;
 
+/// The distance from a gateway's public port to its admin port. Neighbouring gateways stay far from
+/// each other's admin ports. Multiples of 1000 would lead from one usual port to another, as from 8000
+/// to the console's 9000.
+const ADMIN_PORT_OFFSET: u16 = 1500;
+
+/// The admin port of a gateway with this public port: above it, or below it if there is no room above.
+/// 0, which selects a free port, gives 0.
+pub fn default_admin_port(public: u16) -> u16 {
+    if public == 0 {
+        return 0;
+    }
+    let above = public.checked_add(ADMIN_PORT_OFFSET);
+    above.unwrap_or_else(|| public - ADMIN_PORT_OFFSET)
+}
+
 /// An address to listen on. Without a host, it means all addresses of this machine.
 pub(crate) fn listen_address(address: &str) -> String {
     match address.strip_prefix(':') {

@@ -39,6 +39,8 @@ pub(crate) struct Routes {
     /// The names of the gRPC services, for health checks.
     grpc_names: Vec<&'static str>,
     descriptors: Vec<&'static [u8]>,
+    /// Whether `/metrics` is left to the routes of the program.
+    pub(crate) omits_metrics: bool,
 }
 
 impl Routes {
@@ -81,8 +83,13 @@ impl Routes {
     /// routes of the program.
     pub(crate) fn into_routers(mut self, process: &ProcessState) -> Result<Routers, StartError> {
         let health = process.health.clone();
-        let mut common = lifecycle::operations(health.clone(), process.metrics.clone());
         let mut common_segments = OPERATIONS.to_vec();
+        let mut common = if self.omits_metrics {
+            common_segments.retain(|segment| *segment != "metrics");
+            lifecycle::probes(health.clone())
+        } else {
+            lifecycle::operations(health.clone(), process.metrics.clone())
+        };
         if self.http.has_routes() {
             let record_route = MapRequestLayer::new(lifecycle::record_route);
             self.http = self.http.route_layer(record_route);

@@ -67,6 +67,7 @@ pub struct Service {
     pub(crate) visitors: Option<Visitors>,
     reporter: Option<Reporter>,
     pub(crate) before_serving: Option<BeforeServing>,
+    pub(crate) admin: Option<Box<Service>>,
 }
 
 /// Runs when a service has its address and id. Connections wait until it has finished.
@@ -119,6 +120,7 @@ impl Service {
             visitors: None,
             reporter: None,
             before_serving: None,
+            admin: None,
         }
     }
 
@@ -333,6 +335,25 @@ impl Service {
         self
     }
 
+    /// Leaves `/metrics` to the routes of the program, for a port that strangers can reach.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_metrics(mut self) -> Self {
+        self.routes.omits_metrics = true;
+        self
+    }
+
+    /// Adds an admin port: a second port of the same instance, with the routes, access rules and
+    /// address of `admin`. Default for the address: a free port on loopback.
+    ///
+    /// The port has TLS with `--tls-cert`. Without that flag, it has the TLS of this service, unless
+    /// it is on loopback.
+    #[must_use]
+    pub fn admin(mut self, admin: Service) -> Self {
+        self.admin = Some(Box::new(admin));
+        self
+    }
+
     /// Sets the id of the instance. Default: made from its address.
     #[must_use]
     pub fn id(mut self, id: Option<String>) -> Self {
@@ -478,12 +499,22 @@ pub struct RunningService {
     /// The scheme of gRPC if the service has gRPC methods, and otherwise that of HTTP.
     pub(crate) scheme: Scheme,
     pub(crate) routes: ChainService<Router>,
+    pub(crate) admin: Option<Box<RunningService>>,
 }
 
 impl RunningService {
     /// The address that it listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The address of its [admin port](Service::admin), if it has one.
+    pub fn admin_address(&self) -> Option<SocketAddr> {
+        self.admin.as_ref().map(|admin| admin.address)
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("{}://{}", self.scheme.as_str(), self.address)
     }
 
     /// The id of the instance in the registry.
@@ -494,6 +525,9 @@ impl RunningService {
     /// Changes the limits of requests. Requests in progress keep theirs.
     pub fn set_limits(&self, limits: Limits) {
         self.routes.set_limits(limits);
+        if let Some(admin) = &self.admin {
+            admin.set_limits(limits);
+        }
     }
 }
 

@@ -256,7 +256,7 @@ impl<B> Rules<'_, B> {
                 return;
             }
         }
-        if !self.has_configured_route && self.own.is_checked_by_handler(self.request.uri().path()) {
+        if self.own.is_checked_by_handler(self.request.uri().path()) {
             return;
         }
 
@@ -306,6 +306,9 @@ impl<B> Rules<'_, B> {
                 requirement.explain(|| {
                     format!("{rule} does not name this endpoint of Catena, and cannot open it")
                 });
+            } else if self.own.is_scoped(self.request.uri().path()) && !rule.has_scopes() {
+                requirement
+                    .explain(|| format!("{rule} has no scopes, and cannot open this endpoint"));
             } else {
                 is_decided = true;
                 match rule.access {

@@ -8,11 +8,10 @@ use catena_app::{
     auth::{AccessRules, Operation},
     module::Module,
 };
-use catena_nacos::routes::public_paths;
 use http::Method;
 
 use crate::{
-    annotated_routes,
+    annotated_routes, config_api,
     endpoints::{PROMETHEUS_TARGETS, TABLE, matches},
 };
 
@@ -25,32 +24,47 @@ const PAGES: [&str; 5] = [
     "/chat/page.js",
 ];
 
-/// The rules of the gateway, by path. The first one that matches applies.
-fn rules() -> Vec<(&'static str, Access)> {
-    let mut rules = vec![
-        ("/ping", Access::Public),
-        ("/openapi.json", Access::Public),
-        ("/docs", Access::Public),
-        ("/docs/page.js", Access::Public),
-        ("/auth/{action}", Access::Public),
-        ("/.well-known/jwks.json", Access::Public),
-        ("/chat", Access::PublicPage),
-        ("/chat/page.js", Access::Public),
+/// The rules that both ports have, by path.
+const BOTH_PORTS: [(&str, Access); 4] = [
+    ("/ping", Access::Public),
+    ("/openapi.json", Access::Public),
+    ("/docs", Access::Public),
+    ("/docs/page.js", Access::Public),
+];
+
+/// The other rules of the public port.
+const PUBLIC_PORT: [(&str, Access); 4] = [
+    ("/auth/{action}", Access::Public),
+    ("/.well-known/jwks.json", Access::Public),
+    ("/chat", Access::PublicPage),
+    ("/chat/page.js", Access::Public),
+];
+
+/// The other rules of the admin port. `catena-app` has the rule for `/metrics`.
+fn admin_rules() -> [(&'static str, Access); 2] {
+    [
         ("/v1/config/{*rest}", Access::scope("admin")),
         (PROMETHEUS_TARGETS.path, Access::scope("metrics")),
-    ];
-
-    rules.extend(public_paths().map(|path| (path, Access::Public)));
-    rules.push(("/nacos/{*rest}", Access::scope("admin")));
-    rules
+    ]
 }
 
-/// Adds the gateway's rules, endpoints and operations.
-pub(crate) fn with_defaults(mut all: AccessRules) -> AccessRules {
-    for (path, access) in rules() {
+/// Adds the rules and endpoints of the admin port.
+pub(crate) fn with_admin_defaults(mut all: AccessRules) -> AccessRules {
+    for (path, access) in BOTH_PORTS {
         all = all.with(path, access);
     }
-    let paths = rules().into_iter().map(|(path, _)| path);
+    for (path, access) in admin_rules() {
+        all = all.with(path, access).with_own_endpoint(path);
+    }
+    all.scoped_below(config_api::PREFIX)
+}
+
+/// Adds the rules, endpoints and operations of the public port.
+pub(crate) fn with_defaults(mut all: AccessRules) -> AccessRules {
+    for (path, access) in BOTH_PORTS.into_iter().chain(PUBLIC_PORT) {
+        all = all.with(path, access);
+    }
+    let paths = PUBLIC_PORT.into_iter().map(|(path, _)| path);
     let paths = paths.chain(TABLE.iter().map(|route| route.path));
     for path in paths.filter(|path| !PAGES.contains(path)) {
         all = all.with_own_endpoint(path);
@@ -107,7 +121,8 @@ pub(crate) fn of_path(path: &str) -> Access {
         Some(prefix) => path.starts_with(prefix),
         None => matches(pattern, path),
     };
-    let mut rules = rules().into_iter().chain(common);
+    let rules = BOTH_PORTS.into_iter().chain(PUBLIC_PORT);
+    let mut rules = rules.chain(admin_rules()).chain(common);
     let rule = rules.find(|(pattern, _)| is_covered(pattern));
     rule.map_or(Access::Token { scopes: Vec::new() }, |(_, access)| access)
 }

@@ -25,7 +25,7 @@ use tower::{ServiceExt, util::MapRequestLayer};
 use crate::{
     LiveFeatures, UserClient, access,
     endpoints::{self, Group},
-    nacos, routes,
+    routes,
 };
 
 /// The names of the middleware: for all requests, for requests to gateways, for the gateway's own
@@ -98,7 +98,7 @@ async fn keep_unchanged(response: Response) -> (Extension<ForwardedResponse>, Re
 
 /// The gateway as a service, for [`App::start`](catena_app::App::start). `more` are additional
 /// routes, and `live` are the features that configuration documents can change. With `live`, it
-/// must be called within a tokio runtime.
+/// must be called within a tokio runtime, and only the [admin port](crate::admin) serves `/metrics`.
 pub fn definition(users: UserClient, more: Router, live: Option<LiveFeatures>) -> Service {
     definition_of(Some(users), more, live)
 }
@@ -124,9 +124,7 @@ pub(crate) fn definition_of(
         live.routing.served.get_or_init(|| served_groups(&finder));
     }
 
-    let router = router
-        .fallback(move |method: Method, uri: Uri| route_not_found(method, uri, finder.clone()))
-        .method_not_allowed_fallback(method_not_allowed);
+    let router = with_fallbacks(router);
 
     let mut service = Service::new("gateway");
     service = match live {
@@ -135,11 +133,18 @@ pub(crate) fn definition_of(
             .http_handler(live.handler(router))
             .find_rules(live.find_rules())
             .cors(live.web.cors.clone())
-            .compression(live.web.compression),
+            .compression(live.web.compression)
+            .without_metrics(),
     };
-    service
-        .forms_below(nacos::PREFIX)
-        .map_access(access::with_defaults)
+    service.map_access(access::with_defaults)
+}
+
+/// Adds the responses for unknown paths and methods.
+pub(crate) fn with_fallbacks(router: Router) -> Router {
+    let finder = route_finder(router.clone());
+    router
+        .fallback(move |method: Method, uri: Uri| route_not_found(method, uri, finder.clone()))
+        .method_not_allowed_fallback(method_not_allowed)
 }
 
 /// The groups of the table in which a [`route_finder`] has a route.

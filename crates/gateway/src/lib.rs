@@ -12,7 +12,7 @@
 //! | how requests are parsed and validated | [`extract`] |
 //! | how idempotency keys work | `idempotency/` |
 //! | how requests run in the background | `jobs/` |
-//! | the routes of the configuration centre | [`config_api`], and [`nacos`] for clients of Nacos |
+//! | where management is served | [`admin`], with the configuration centre in `config_api/`; [`nacos`] for clients of Nacos |
 //! | how browsers chat | [`chat`] |
 //! | how JSON requests call any gRPC service | [`transcode`] |
 //! | how the gateway is protected from overload | [`policies`] |
@@ -32,8 +32,9 @@ extern crate self as catena_gateway;
 
 mod access;
 mod acme_challenge;
+pub mod admin;
 pub mod chat;
-pub mod config_api;
+mod config_api;
 mod deprecated;
 mod digest;
 mod endpoints;

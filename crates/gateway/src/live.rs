@@ -27,7 +27,7 @@ use crate::{
 #[derive(Clone)]
 pub struct LiveFeatures {
     app: App,
-    idempotency_keys: IdempotencyKeys,
+    pub(crate) idempotency_keys: IdempotencyKeys,
     transcoder: Transcoder,
     pub(crate) jobs: Jobs,
     pub(crate) routing: Routing,

@@ -1,9 +1,6 @@
 //! The APIs of Nacos, for configuration and discovery. [`catena_nacos`] lists the requests.
 //!
-//! | setting | HTTP | gRPC |
-//! |---|---|---|
-//! | `--nacos` | port 8848 of the gateway's host, or `--gateway-nacos-listen` | 1000 above that port |
-//! | `--gateway-nacos` | below `/nacos` on the gateway's port | 1000 above the gateway's port |
+//! HTTP is on port 8848 of the gateway's host, or at `--gateway-nacos-listen`. gRPC is 1000 ports above.
 
 use std::net::SocketAddr;
 
@@ -15,8 +12,10 @@ use catena_middleware::{Limits, admit::body::BodyLimits, serve::Threads};
 
 use crate::{https::Certificates, settings::NACOS_PORT};
 #[doc(hidden)]
-pub use catena_nacos::{GRPC_PORT_OFFSET, Server};
-pub use catena_nacos::{PREFIX, naming_router, router};
+pub use catena_nacos::{
+    GRPC_PORT_OFFSET, PREFIX, Server, naming_router as unguarded_naming_router,
+    router as unguarded_config_router,
+};
 
 /// The setting of a process that serves clients of Nacos on their usual ports.
 #[doc(hidden)]
@@ -65,51 +64,21 @@ impl Ports<'_> {
             limits.body.bytes_max = BODY_BYTES_MAX;
         }
         self.server.start_checks();
-        let http = self
-            .start(self.server.http().limits(limits), address, LISTEN_FLAG)
+
+        let mut address = self
+            .start(self.server.http().limits(limits), address)
             .await?;
-        self.serve_grpc(http, LISTEN_FLAG).await
+        // The setting leaves room for this port.
+        address.set_port(address.port().saturating_add(GRPC_PORT_OFFSET));
+        self.start(self.server.grpc(), &address.to_string()).await?;
+        Ok(())
     }
 
-    /// Serves gRPC above the gateway's port. Earlier releases did not need that port, so the gateway
-    /// also starts without it.
-    pub(crate) async fn serve_above(&self, gateway: SocketAddr) {
-        self.server.start_checks();
-        if let Err(error) = self.serve_grpc(gateway, "--gateway-listen").await {
-            tracing::warn!(%error, "clients of Nacos 2 and later cannot connect; --nacos serves \
-                them on their usual ports");
-        }
-    }
-
-    async fn serve_grpc(
-        &self,
-        mut address: SocketAddr,
-        flag: &'static str,
-    ) -> Result<(), StartError> {
-        let port = address.port().checked_add(GRPC_PORT_OFFSET);
-        let too_high = || {
-            format!(
-                "there is no port {GRPC_PORT_OFFSET} above {address}: set a lower one with {flag}"
-            )
-        };
-        let port = port.ok_or_else(|| StartError::Setting(too_high()))?;
-        address.set_port(port);
-        self.start(self.server.grpc(), &address.to_string(), flag)
-            .await
-            .map(drop)
-    }
-
-    async fn start(
-        &self,
-        service: Service,
-        address: &str,
-        flag: &'static str,
-    ) -> Result<SocketAddr, StartError> {
-        let service = service.listen(address, flag).threads(Threads::PerCore);
-        Ok(self
-            .app
-            .start(self.certificates.add_to(service))
-            .await?
-            .address())
+    async fn start(&self, service: Service, address: &str) -> Result<SocketAddr, StartError> {
+        let service = service
+            .listen(address, LISTEN_FLAG)
+            .threads(Threads::PerCore);
+        let running = self.app.start(self.certificates.add_to(service)).await?;
+        Ok(running.address())
     }
 }

@@ -114,12 +114,20 @@ pub(crate) const CALL_TIMEOUT: TypedKey<Duration> = Key::duration(
 .live()
 .typed();
 
-pub(crate) const NACOS: TypedKey<bool> = Key::boolean(
-    "nacos",
-    "Also serve configuration documents and the registry to Nacos clients on the gateway's port, \
-     under /nacos, and over gRPC on that port + 1000",
+const ADMIN_LISTEN: Key = Key::new(
+    "admin-listen",
+    "HOST:PORT",
+    "Address of the admin port, with the configuration API, metrics and the targets for Prometheus; \
+     on loopback and 1500 above the gateway's port unless set",
 )
-.typed();
+.parse(optional_address);
+
+const NACOS: Key = Key::refused("nacos", |_| {
+    Err(format!(
+        "Nacos is served only on its own ports: remove this setting, and set \
+         --gateway-nacos-listen HOST:PORT, or --nacos for port {NACOS_PORT}"
+    ))
+});
 
 pub(crate) const NACOS_SEPARATE_GROUPS: TypedKey<bool> = Key::boolean(
     "nacos-separate-groups",
@@ -269,7 +277,8 @@ const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration(
 
 pub(crate) const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
 
-pub(crate) const SETTINGS: [Key; 31] = [
+pub(crate) const SETTINGS: [Key; 32] = [
+    ADMIN_LISTEN,
     BUILT_IN,
     START_PAGE.key,
     TLS_CERT.key,
@@ -295,7 +304,7 @@ pub(crate) const SETTINGS: [Key; 31] = [
     KEEPALIVE_TIMEOUT.key,
     RESPONSE_TIMEOUT.key,
     UNREGISTERED_TIMEOUT.key,
-    NACOS.key,
+    NACOS,
     NACOS_LISTEN,
     NACOS_SEPARATE_GROUPS.key,
     REDIS.key,

@@ -92,6 +92,7 @@ pub(crate) fn choose_route(
     verdict?;
 
     decision.check_maintenance(request)?;
+    decision.check_metrics(request)?;
     routing.prepare(&routes, decision, request)
 }
 

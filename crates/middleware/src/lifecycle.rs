@@ -93,6 +93,14 @@ struct Readiness {
 /// The routes `/healthz`, `/readyz` and `/metrics`.
 pub fn operations(health: Health, registry: Arc<Registry>) -> Router {
     Router::new()
+        .route("/metrics", get(metrics).with_state(registry))
+        .route_layer(MapRequestLayer::new(record_route))
+        .merge(probes(health))
+}
+
+/// The routes `/healthz` and `/readyz`.
+pub fn probes(health: Health) -> Router {
+    Router::new()
         .route(
             "/healthz",
             get(async || {
@@ -103,7 +111,6 @@ pub fn operations(health: Health, registry: Arc<Registry>) -> Router {
             }),
         )
         .route("/readyz", get(readiness).with_state(health))
-        .route("/metrics", get(metrics).with_state(registry))
         .route_layer(MapRequestLayer::new(record_route))
 }
 

@@ -15,7 +15,7 @@
 //! Conditions and parameters that are not supported are refused, so that no request does more than
 //! it says.
 //!
-//! Writes over HTTP are HTML forms, which any web page can send. Therefore the gateway's middleware
+//! Writes over HTTP are HTML forms, which any web page can send. Therefore the middleware
 //! refuses requests from browsers here, and the routes are only served if they are enabled.
 
 mod access;

@@ -109,13 +109,6 @@ fn is_same(one: FixedRoute, other: FixedRoute) -> bool {
     (one.method, one.path) == (other.method, other.path)
 }
 
-/// The paths that need no token: logins and probes.
-pub fn public_paths() -> impl Iterator<Item = &'static str> {
-    let is_public =
-        |it: &&Endpoint| is_same(it.counts_as, LOG_IN) || is_same(it.counts_as, READ_NAMING_STATUS);
-    ALL.iter().filter(is_public).map(|it| it.route.path)
-}
-
 /// The other routes whose access rules apply to a request: the first version of its operation, and those that this
 /// counts as.
 pub(crate) fn counts_as(method: &str, path: &str) -> Vec<FixedRoute> {

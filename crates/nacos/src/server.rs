@@ -55,9 +55,8 @@ impl Server {
         ));
     }
 
-    /// The HTTP routes. They check tokens themselves, so their service should be
-    /// [`checked_by_handlers`](Service::checked_by_handlers) below [`PREFIX`].
-    pub fn router(&self) -> Router {
+    /// The HTTP routes. They check tokens themselves.
+    fn router(&self) -> Router {
         let mut router = self
             .documents
             .clone()
@@ -72,7 +71,7 @@ impl Server {
             .merge(probes::router(&self.app))
     }
 
-    /// A service with only the HTTP routes.
+    /// The service with the HTTP routes.
     pub fn http(&self) -> Service {
         Service::new("nacos")
             // Many scripts wait for the page of Nacos' console.

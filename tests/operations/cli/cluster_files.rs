@@ -110,6 +110,21 @@ fn init_says_what_the_loss_of_a_machine_costs() {
 }
 
 #[test]
+fn admin_port_follows_the_gateway_and_needs_tokens() {
+    for (settings, expected) in [
+        ("", "10.0.0.1:9580"),
+        ("gateway.listen = ':443'", "10.0.0.1:1943"),
+        ("gateway.admin-listen = ''", "\"\""),
+        ("auth = ''\ninsecure = true", "\"\""),
+    ] {
+        let (cluster, _) = Cluster::init("");
+        cluster.append("cluster.toml", &format!("[settings]\n{settings}\n"));
+        cluster.succeed("update");
+        cluster.assert_has("10.0.0.1", &[&format!("gateway.admin-listen {expected}")]);
+    }
+}
+
+#[test]
 fn every_service_has_a_fixed_port() {
     let (cluster, _) = Cluster::init("");
     let listen = |row: &String| Some(row.split_once(".listen ")?.0.to_owned());
@@ -314,7 +329,9 @@ fn check_directory_of(commit: &str) {
     ];
     let before = kept.map(|name| cluster.read(name));
     let mut settings = cluster.settings("127.0.0.2");
-    settings.retain(|row| !row.starts_with("member.audit-log-dir"));
+    settings.retain(|row| {
+        !row.starts_with("member.audit-log-dir") && !row.starts_with("gateway.admin-listen")
+    });
 
     cluster.succeed("update");
     assert!(
@@ -327,6 +344,7 @@ fn check_directory_of(commit: &str) {
         "language en",
         "user.age-min 18",
         "member.audit-log-dir audit",
+        "gateway.admin-listen 127.0.0.2:9580",
     ];
     expected.extend(settings.iter().map(String::as_str));
     cluster.assert_has("127.0.0.2", &expected);

@@ -2,6 +2,7 @@
 
 use std::{fs, process::Output};
 
+use catena_app::module::default_admin_port;
 use framework::free_port_range;
 use tempfile::TempDir;
 
@@ -14,7 +15,8 @@ struct System {
     _running: RunningProgram,
     dir: TempDir,
     endpoints: String,
-    gateway: String,
+    /// The admin port of the gateway.
+    admin: String,
 }
 
 impl System {
@@ -33,7 +35,7 @@ impl System {
             _running: running,
             dir,
             endpoints: format!("--endpoints=127.0.0.1:{port}"),
-            gateway: format!("127.0.0.1:{http}"),
+            admin: format!("127.0.0.1:{}", default_admin_port(http)),
         };
         for service in ["shop", "report"] {
             system.succeed(&format!("ctl mesh token {service}"));
@@ -88,7 +90,7 @@ impl System {
         let body = serde_json::json!({ "content": content }).to_string();
         let path = format!("/v1/config/default/{path}");
         let headers = [("if-none-match", "*")];
-        let sent = framework::http_request_with(&self.gateway, "PUT", &path, &headers, &body);
+        let sent = framework::http_request_with(&self.admin, "PUT", &path, &headers, &body);
         sent.await.unwrap()
     }
 }

@@ -30,7 +30,7 @@ async fn history_names_the_token_of_every_change() {
     ));
     let address = format!("127.0.0.1:{}", free_port());
     let _gateway = RunningProgram::start(&mut command(&format!(
-        "run gateway --auth a.yaml --gateway-listen {address}"
+        "run gateway --auth a.yaml --gateway-listen 127.0.0.1:0 --gateway-admin-listen {address}"
     )));
 
     let bearer = format!("Bearer {}", token.trim());

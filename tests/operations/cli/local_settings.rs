@@ -58,13 +58,16 @@ fn flags_variables_and_the_locale_reach_the_services() {
     for name in COMMANDS {
         let dir = tempfile::tempdir().unwrap();
         let (mut command, store) = local(name, dir.path());
-        command.arg("--gateway-nacos").env("LC_ALL", "en_US.UTF-8");
+        let nacos = format!("127.0.0.1:{}", framework::free_port());
+        command
+            .args(["--gateway-nacos-listen", &nacos])
+            .env("LC_ALL", "en_US.UTF-8");
 
         let mut running = RunningProgram::start(command.env("CATENA_USER_LAYOUTS", "plain"));
         let gateway = address(&mut running, "Chat page:");
         wait_for_response(&gateway, "/users/1", is_english_error);
         let instances = "/nacos/v1/ns/instance/list?serviceName=user";
-        wait_for_response(&gateway, instances, |it| it.starts_with("HTTP/1.1 200"));
+        wait_for_response(&nacos, instances, |it| it.starts_with("HTTP/1.1 200"));
 
         let get = [
             "etcdctl",

@@ -37,6 +37,13 @@ impl Response {
 }
 
 impl Gateway {
+    /// The default address of its admin port.
+    pub(crate) fn admin_address(&self) -> String {
+        let public: std::net::SocketAddr = self.address.parse().expect("an IP address and a port");
+        let port = catena_app::module::default_admin_port(public.port());
+        format!("{}:{port}", public.ip())
+    }
+
     pub(crate) fn at(address: String) -> Self {
         Self {
             address,

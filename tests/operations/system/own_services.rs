@@ -133,7 +133,7 @@ async fn built_in_routes_do_not_call_a_namesake(chain: &mut Chain) -> Result<()>
 
     chain.kill("user")?;
     poll("the gateway knows no instance", async || {
-        let metrics = http_get(&chain.gateway.address, "/metrics")
+        let metrics = http_get(&chain.gateway.admin_address(), "/metrics")
             .await
             .ok()?
             .body;

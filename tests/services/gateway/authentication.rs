@@ -47,7 +47,10 @@ async fn start(kv: Arc<dyn Kv>, auth: AuthSource) -> TestGateway {
 async fn get(gateway: &TestGateway, path: &str, token: &str) -> Response {
     let authorization = format!("Bearer {token}");
     let headers = [("authorization", authorization.as_str())];
-    let mut client = gateway.client().await;
+    let mut client = match path {
+        "/metrics" => gateway.admin_client().await,
+        _ => gateway.client().await,
+    };
     client.call_with("GET", path, &headers, "").await
 }
 

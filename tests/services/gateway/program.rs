@@ -101,7 +101,16 @@ async fn a_public_site_opens_no_built_in_service() {
             .call_with("POST", path, &[("content-type", "application/grpc")], "")
             .await;
         assert_eq!(response.headers["grpc-status"], "16", "{path}");
-        assert_eq!(client.call("GET", "/metrics", None).await.status, 401);
+        let status = if service == process.gateway { 404 } else { 401 };
+        assert_eq!(client.call("GET", "/metrics", None).await.status, status);
+    }
+
+    let shown = process.run(&format!("routes --path /v1/config/a/b {}", process.auth));
+    for part in [
+        "only the admin port",
+        "open to a token with the scope admin",
+    ] {
+        assert!(shown.contains(part), "{shown}");
     }
 
     for (path, who, why) in [
@@ -109,11 +118,6 @@ async fn a_public_site_opens_no_built_in_service() {
             "/app/a/b",
             "anyone",
             "auth.access.0 for /{*rest} makes it public",
-        ),
-        (
-            "/v1/config/a/b",
-            "a token with the scope admin",
-            "the default for /v1/config/",
         ),
         (
             "/users",

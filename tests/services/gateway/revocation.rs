@@ -77,11 +77,16 @@ impl Stream {
 }
 
 /// Opens all kinds of streams.
-async fn open_streams(gateway: SocketAddr, authorization: &str) -> Vec<Stream> {
+async fn open_streams(gateway: &TestGateway, authorization: &str) -> Vec<Stream> {
+    let address = |path| match path {
+        OWN_STREAM => gateway.admin_address(),
+        _ => gateway.address(),
+    };
+
     let mut streams = Vec::new();
     for path in [OWN_STREAM, FORWARDED_EVENTS, FORWARDED_DOWNLOAD] {
         for version in VERSIONS {
-            let mut client = Client::connect(version, gateway).await;
+            let mut client = Client::connect(version, address(path)).await;
             let headers = [("authorization", authorization)];
             let request = client.request("GET", path, &headers, "");
             let response = client.begin(request).await.unwrap();
@@ -91,7 +96,7 @@ async fn open_streams(gateway: SocketAddr, authorization: &str) -> Vec<Stream> {
     }
 
     for path in [OWN_STREAM, FORWARDED_SOCKET] {
-        let mut stream = TcpStream::connect(gateway).await.unwrap();
+        let mut stream = TcpStream::connect(address(path)).await.unwrap();
         let handshake = format!(
             "GET {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: {authorization}\r\n\
             connection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
@@ -162,8 +167,8 @@ async fn open_streams_end_with_their_session() {
     gateway.set_routes(json!([{"path": "/news/{*rest}", "url": url}]));
     let ann = gateway.log_in("ann", &["admin"]).await;
     let bob = gateway.log_in("bob", &["admin", "metrics"]).await;
-    let mut ann_streams = open_streams(gateway.address(), &ann).await;
-    let mut bob_streams = open_streams(gateway.address(), &bob).await;
+    let mut ann_streams = open_streams(&gateway, &ann).await;
+    let mut bob_streams = open_streams(&gateway, &bob).await;
 
     let kv = gateway.app.kv();
     let token = ann.strip_prefix("Bearer ").unwrap();
@@ -184,7 +189,7 @@ async fn open_streams_end_with_their_session() {
     for stream in &mut bob_streams {
         stream.wait_for("published").await;
     }
-    let mut client = Client::connect(VERSIONS[0], gateway.address()).await;
+    let mut client = gateway.admin_client().await;
     let headers = [("authorization", &bob[..])];
     // Ann's event streams and downloads count as requests with status 401: two for each path. Clients
     // can see the end of a stream before it is counted.

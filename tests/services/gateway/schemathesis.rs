@@ -33,7 +33,6 @@ async fn generated_requests_get_described_responses() {
 
     let gateway = TestGateway::with_authentication().await;
     let authorization = gateway.log_in("ann", &["admin", "metrics"]).await;
-    let mut client = Client::connect(Version::Http1, gateway.address()).await;
     let headers = [
         ("authorization", authorization.as_str()),
         ("content-type", "application/json"),
@@ -54,15 +53,22 @@ async fn generated_requests_get_described_responses() {
         ("POST", "/v1/config/default/shop/a.txt/gray", rule),
     ];
     for (method, path, body) in users.chain(documents) {
+        let address = match path {
+            "/users" => gateway.address(),
+            _ => gateway.admin_address(),
+        };
+        let mut client = Client::connect(Version::Http1, address).await;
         let body = body.to_string();
         let created = client.call_with(method, path, &headers, &body).await;
         assert!(created.status < 300, "{created:?}");
     }
 
-    let url = format!("http://{}", gateway.address());
-    // The gateway runs in the other threads.
-    let output = program
-        .run(&[url.as_str(), authorization.as_str(), SEED])
-        .unwrap();
-    output.ok().unwrap();
+    for address in [gateway.address(), gateway.admin_address()] {
+        let url = format!("http://{address}");
+        // The gateway runs in the other threads.
+        let output = program
+            .run(&[url.as_str(), authorization.as_str(), SEED])
+            .unwrap();
+        output.ok().unwrap();
+    }
 }

@@ -40,7 +40,7 @@ async fn stopped_listener_finishes_requests_in_flight() {
             "the request is in flight",
             Duration::from_secs(20),
             async || {
-                let mut other = Client::connect(version, address).await;
+                let mut other = Client::connect(version, gateway.admin_address()).await;
                 let metrics = other.call("GET", "/metrics", None).await.body;
                 metrics
                     .contains("catena_requests_in_flight{protocol=\"http\"} 2")

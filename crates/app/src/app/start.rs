@@ -3,7 +3,10 @@
 use catena_middleware::{
     admit::host::Hosts,
     chain::ChainService,
-    serve::{ConnectionLimits, ServeOptions, ServerHandle, ServerTls, Threads, serve_on},
+    serve::{
+        ConnectionLimits, MoreCertificates, ServeOptions, ServerHandle, ServerTls, Threads,
+        serve_on,
+    },
 };
 use catena_registry::Scheme;
 use catena_telemetry::trace::Tracer;
@@ -11,6 +14,13 @@ use tokio::net::TcpListener;
 
 use super::App;
 use crate::{ProcessState, RunningService, Service, StartError, registration::Registrant};
+
+/// An admin port that is open, but serves no requests yet.
+struct AdminPort {
+    service: Service,
+    listener: TcpListener,
+    tls: Option<ServerTls>,
+}
 
 impl App {
     /// Starts a service: listens, and registers the instance in the background. The store need not
@@ -40,6 +50,11 @@ impl App {
         let listen = listen.unwrap_or(&self.inner.settings.listen);
         let listener = self.listen(listen, service.listen_flag, is_in_mesh).await?;
         let address = listener.local_addr()?;
+        let admin_port = match service.admin.take() {
+            Some(admin) => Some(self.open_admin_port(*admin, tls.as_ref()).await?),
+            None => None,
+        };
+
         let mut schemes = Vec::new();
         schemes.extend(service.routes.has_http().then_some(Scheme::Http));
         schemes.extend(service.routes.has_grpc().then_some(Scheme::Grpc));
@@ -88,6 +103,15 @@ impl App {
                 .add_certificates(&service.name, files, tls);
         }
 
+        let admin = match admin_port {
+            Some(port) => Some(Box::new(self.serve_admin_port(
+                port,
+                &id,
+                tracer.clone(),
+            )?)),
+            None => None,
+        };
+
         let quiet_paths = service.quiet_paths;
         let started = RunningService {
             address,
@@ -97,6 +121,7 @@ impl App {
                 .into_chained(&process)?
                 .with_tracer(tracer)
                 .with_quiet_paths(quiet_paths),
+            admin,
         };
 
         if let Some(prepare) = before_serving {
@@ -109,6 +134,50 @@ impl App {
         running
             .registrations
             .extend(registrant.map(Registrant::start));
+        Ok(started)
+    }
+
+    /// `public_tls` has the certificates of a site's domains, which a client on loopback cannot verify.
+    async fn open_admin_port(
+        &self,
+        service: Service,
+        public_tls: Option<&ServerTls>,
+    ) -> Result<AdminPort, StartError> {
+        let address = service.listen.as_deref().unwrap_or("127.0.0.1:0");
+        let listener = self.listen(address, service.listen_flag, false).await?;
+
+        let settings = &self.inner.settings;
+        let tls = match settings.tls.server(None, MoreCertificates::default())? {
+            Some((tls, _files)) => Some(tls),
+            None if listener.local_addr()?.ip().is_loopback() => None,
+            None => public_tls.cloned(),
+        };
+        Ok(AdminPort {
+            service,
+            listener,
+            tls,
+        })
+    }
+
+    fn serve_admin_port(
+        &self,
+        port: AdminPort,
+        id: &str,
+        tracer: Tracer,
+    ) -> Result<RunningService, StartError> {
+        let (limits, options) = (port.service.connection_limits, port.service.serve_options());
+        let routes = port.service.into_chained(&self.process_state())?;
+        let started = RunningService {
+            address: port.listener.local_addr()?,
+            id: id.to_owned(),
+            scheme: port.tls.as_ref().map_or(Scheme::Http, |_| Scheme::Https),
+            routes: routes.with_tracer(tracer),
+            admin: None,
+        };
+
+        let routes = started.routes.clone();
+        let handle = serve_routes(options, port.listener, routes, limits, port.tls)?;
+        self.inner.running.lock().listeners.push(handle);
         Ok(started)
     }
 

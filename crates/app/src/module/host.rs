@@ -72,8 +72,8 @@ impl Host {
         self.provided.lock().insert(value);
     }
 
-    /// Starts a service, and returns its URL.
-    pub async fn start(&self, module: &'static dyn Module) -> Result<String, StartError> {
+    /// Starts a service.
+    pub async fn start(&self, module: &'static dyn Module) -> Result<Urls, StartError> {
         let context = Context {
             host: self,
             module,
@@ -84,7 +84,10 @@ impl Host {
             let resources = &self.app.inner.resources;
             resources.add_directory(module.registered_name(), &directory);
         }
-        Ok(format!("{}://{}", running.scheme.as_str(), running.address))
+        Ok(Urls {
+            main: running.url(),
+            admin: running.admin.map(|admin| admin.url()),
+        })
     }
 
     /// Shuts all services down in order.
@@ -94,6 +97,14 @@ impl Host {
             cleanup.await;
         }
     }
+}
+
+/// Where a service listens.
+pub struct Urls {
+    /// The port for its clients.
+    pub main: String,
+    /// Its admin port, if it has one.
+    pub admin: Option<String>,
 }
 
 /// A gRPC service for callers in the same process.

@@ -41,16 +41,17 @@ pub use catena_config::{Reader, Result as DocumentResult};
 pub use clap;
 pub use documents::{Documents, config_center, verified_author};
 pub use finding::{Finding, Severity};
-pub use host::{Context, Host, Local};
+pub use host::{Context, Host, Local, Urls};
 pub use module::{DatabaseFile, Examples, Module, Placement, PortFlag};
 pub use offer::Offer;
 pub use review::{KnownNames, Lookup, Names, main_name};
-pub use settings::{ModuleSettings, check, declare};
+pub use settings::{ModuleSettings, check, check_address, declare};
 pub use shared_key::SharedKey;
 pub use table::table;
 pub use visitors::VISITOR_SCHEME;
 pub(crate) use visitors::Visitors;
 
+pub use crate::address::default_admin_port;
 pub use crate::mesh::report_certificate;
 #[cfg(feature = "queue")]
 pub use crate::messaging::{QUEUE_URL, database_key, shards_key};

@@ -73,17 +73,25 @@ pub fn declare(module: &dyn Module, values: &mut Values) {
 /// Checks that a service can run with these settings.
 pub fn check(module: &dyn Module, values: &Values, process: &Settings) -> Result<(), String> {
     let settings = ModuleSettings::of(module, values);
-    let listen = settings.text(LISTEN.name);
-    let address = listen.parse::<std::net::SocketAddr>();
     // Whether a service is in the mesh is known only when it starts, and is checked again then.
     let may_be_in_mesh = !process.tls.mesh_token.is_empty()
         || module.registered_name() == catena_mesh::CONTROL_PLANE;
-    let is_allowed = may_be_in_mesh || process.allows_other_machines();
-    if address.is_ok_and(|address| !address.ip().is_loopback()) && !is_allowed {
-        return Err(unprotected(listen, &format!("--{}-listen", module.name())));
+    if !may_be_in_mesh {
+        let flag = format!("--{}-listen", module.name());
+        check_address(settings.text(LISTEN.name), &flag, process)?;
     }
     module.check_process(values, process)?;
     module.check(&settings)
+}
+
+/// Fails if other machines could reach an address without authentication. `flag` sets the address.
+pub fn check_address(listen: &str, flag: &str, process: &Settings) -> Result<(), String> {
+    let address = listen.parse::<std::net::SocketAddr>();
+    if address.is_ok_and(|address| !address.ip().is_loopback()) && !process.allows_other_machines()
+    {
+        return Err(unprotected(listen, flag));
+    }
+    Ok(())
 }
 
 /// Ids follow the same rules as the names of services.

@@ -15,6 +15,8 @@ pub struct Key {
     pub help: &'static str,
     /// Whether configuration documents can change the setting.
     pub is_live: bool,
+    /// Whether the setting exists only to be refused. Help texts and lists of settings leave it out.
+    pub is_refused: bool,
     pub(crate) default: &'static str,
     pub(crate) parse: fn(&str) -> Result<String, String>,
     pub(crate) redact: fn(&str) -> String,
@@ -28,6 +30,7 @@ impl Key {
             value,
             help,
             is_live: false,
+            is_refused: false,
             default: "",
             parse: |text| Ok(text.to_owned()),
             redact: str::to_owned,
@@ -38,6 +41,15 @@ impl Key {
     pub const fn boolean(name: &'static str, help: &'static str) -> Self {
         let key = Self::new(name, BOOLEAN, help);
         key.default("false").parse(parse::boolean)
+    }
+
+    /// A flag that must stop the start, also as a variable or in a file, where an unknown name could go
+    /// unnoticed. `refuse` fails for every value, and names the replacement.
+    #[doc(hidden)]
+    pub const fn refused(name: &'static str, refuse: fn(&str) -> Result<String, String>) -> Self {
+        let mut key = Self::new(name, BOOLEAN, "");
+        key.is_refused = true;
+        key.parse(refuse)
     }
 
     /// A duration above 0.

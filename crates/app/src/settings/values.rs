@@ -92,6 +92,7 @@ impl Setting {
             .action(ArgAction::Append)
             .value_name(self.key.value)
             .help(help)
+            .hide(self.key.is_refused)
             .help_heading(self.topic);
 
         match self.key.value {

@@ -62,6 +62,8 @@ pub struct AccessRules {
     configured: CheckedRules<Rule>,
     /// The prefix of the paths whose handlers check tokens themselves.
     checked_by_handlers: Option<&'static str>,
+    /// The prefix of the paths whose default only a rule with scopes replaces.
+    scoped: Option<&'static str>,
 }
 
 impl AccessRules {
@@ -121,8 +123,7 @@ impl AccessRules {
         self
     }
 
-    /// Leaves the check of tokens to the program's own handlers below a path. The rules still apply
-    /// to configured routes there.
+    /// Leaves the check of tokens to the program's own handlers below a path.
     #[doc(hidden)]
     #[must_use]
     pub fn checked_by_handlers(mut self, prefix: &'static str) -> Self {
@@ -133,6 +134,19 @@ impl AccessRules {
     pub(crate) fn is_checked_by_handler(&self, path: &str) -> bool {
         self.checked_by_handlers
             .is_some_and(|prefix| path.starts_with(prefix))
+    }
+
+    /// Lets only a rule with scopes replace the default below a path. All ports share the settings, so
+    /// a rule that admits everyone can be meant for a route with the same path.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn scoped_below(mut self, prefix: &'static str) -> Self {
+        self.scoped = Some(prefix);
+        self
+    }
+
+    pub(crate) fn is_scoped(&self, path: &str) -> bool {
+        self.scoped.is_some_and(|prefix| path.starts_with(prefix))
     }
 
     /// The rule for a request, among those for all hosts.
@@ -292,6 +306,10 @@ impl ListedRule for Rule {
 impl Rule {
     pub(crate) fn is_understood(&self) -> bool {
         !self.check.has_warnings()
+    }
+
+    pub(crate) fn has_scopes(&self) -> bool {
+        matches!(&self.access, Access::Token { scopes } if !scopes.is_empty())
     }
 
     /// Whether the rule can replace the protection of one of Catena's own endpoints.

@@ -10,6 +10,7 @@ use std::{
 };
 
 use catena_app::module::{Finding, ModuleSettings};
+use catena_gateway::admin;
 use catena_server::Url;
 use catena_util::platform::{listen_alone, open_files_max};
 
@@ -46,6 +47,16 @@ fn addresses(settings: &RunSettings) -> Vec<(String, String)> {
     for name in settings.services.iter().map(|module| module.name()) {
         let address = settings.values.text(&format!("{name}.listen"));
         all.push((address.to_owned(), format!("--{name}-listen")));
+    }
+    if settings
+        .services
+        .iter()
+        .any(|module| module.is_entry_point())
+    {
+        all.push((
+            admin::address(&settings.values),
+            admin::LISTEN_FLAG.to_owned(),
+        ));
     }
 
     if let StoreSettings::Embedded(member) = &settings.store {
@@ -335,7 +346,7 @@ mod tests {
         let values = SettingValues::read(&RunOptions::default(), &variables).unwrap();
         let findings = ports(&values.settings().unwrap(), true).await;
         let severities: Vec<Severity> = findings.iter().map(|found| found.severity).collect();
-        assert_eq!(severities, [Severity::Ok, Severity::Failure]);
+        assert_eq!(severities, [Severity::Ok, Severity::Failure, Severity::Ok]);
 
         let detail = &findings[1].detail;
         assert!(

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use catena_app::module::{Module, Source, Values};
-use catena_gateway::nacos;
+use catena_gateway::{admin, nacos};
 use catena_member_cli::container;
 use catena_util::platform::{IS_LINUX, listen_alone};
 
@@ -125,6 +125,9 @@ impl ServicePorts {
             let first = Address::parse(values.text(&listen_setting(*module)))?.port;
             planned.extend((first..=u16::MAX).take(count.into()));
         }
+        for index in 0..count {
+            planned.push(admin_address(values, index)?.port);
+        }
         Ok(Self {
             planned,
             ..Self::default()
@@ -134,6 +137,8 @@ impl ServicePorts {
     /// Sets the addresses of the instances at `index`, and returns them in the order of
     /// [`modules::started`]. A service with a port flag gets a definite port, which can be printed.
     pub(crate) fn assign(&mut self, values: &mut Values, index: u8) -> Result<Vec<Address>> {
+        self.assign_admin_port(values, index)?;
+
         let mut addresses = Vec::new();
         for module in &modules::started(values) {
             let name = listen_setting(*module);
@@ -149,9 +154,7 @@ impl ServicePorts {
             }
 
             if address.port == 0 && module.port_flag().is_some() {
-                let port =
-                    ReservedPort::select(&self.planned).context("cannot find a free port")?;
-                address.port = self.reserved.push_mut(port).number;
+                address.port = self.select()?;
             }
             if index == 0 && ["gateway", "console"].contains(&module.name()) {
                 self.notes.extend(container_note(module.name(), &address));
@@ -162,6 +165,28 @@ impl ServicePorts {
         Ok(addresses)
     }
 
+    /// Call it while `values` have the gateway's address as the user has given it.
+    fn assign_admin_port(&mut self, values: &mut Values, index: u8) -> Result<()> {
+        let mut address = admin_address(values, index)?;
+        if address.port == 0 {
+            address.port = self.select()?;
+        }
+        let text = address.to_string();
+        values.set(
+            admin::LISTEN_SETTING,
+            &text,
+            Source::Flag,
+            admin::LISTEN_FLAG,
+        );
+        Ok(())
+    }
+
+    /// Reserves a free port.
+    fn select(&mut self) -> Result<u16> {
+        let port = ReservedPort::select(&self.planned).context("cannot find a free port")?;
+        Ok(self.reserved.push_mut(port).number)
+    }
+
     /// Reserves a port, and returns whether it was available.
     fn reserve(&mut self, port: u16) -> bool {
         !self.planned.contains(&port)
@@ -169,6 +194,18 @@ impl ServicePorts {
                 .map(|port| self.reserved.push(port))
                 .is_ok()
     }
+}
+
+/// The admin port of the gateway at `index`, if `values` are those of the first gateway.
+fn admin_address(values: &Values, index: u8) -> Result<Address> {
+    let mut own = values.clone();
+    for name in ["gateway.listen", admin::LISTEN_SETTING] {
+        if !values.text(name).is_empty() {
+            let address = Address::parse(values.text(name))?.of_instance(index)?;
+            own.set(name, &address.to_string(), Source::Flag, name);
+        }
+    }
+    Address::parse(&admin::address(&own))
 }
 
 fn container_note(service: &str, Address { host, port }: &Address) -> Option<String> {

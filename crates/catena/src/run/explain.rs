@@ -99,7 +99,11 @@ async fn apply_documents(settings: &RunSettings, rows: &mut [[String; 3]]) -> Re
         let is_most_verbose = log_level < Some(stored.documents.log_level);
         log_level = log_level.max(Some(stored.documents.log_level));
 
-        for (setting, row) in settings.values.iter().zip(&mut *rows) {
+        let listed = settings
+            .values
+            .iter()
+            .filter(|setting| !setting.key.is_refused);
+        for (setting, row) in listed.zip(&mut *rows) {
             let applies = match setting.name.split_once('.') {
                 Some((table, _)) => table == name,
                 None => is_most_verbose,

@@ -24,6 +24,8 @@ pub(crate) struct Process {
     pub(super) services: Host,
     /// The services, in the order of their start, with their URLs.
     pub(crate) urls: Vec<(&'static dyn Module, String)>,
+    /// The URL of the gateway's admin port, if the process has a gateway.
+    pub(super) admin_url: Option<String>,
     pub(super) store_watcher: Option<AbortOnDropHandle<()>>,
     _store_health: Option<AbortOnDropHandle<()>>,
 }
@@ -73,6 +75,7 @@ impl Process {
                 catena_gateway::annotated_operations,
             ),
             urls: Vec::new(),
+            admin_url: None,
             store_watcher: (!is_embedded).then(watch),
             _store_health: store_health,
         };
@@ -84,11 +87,12 @@ impl Process {
 
         for module in settings.services {
             match process.services.start(module).await {
-                Ok(url) => {
+                Ok(urls) => {
                     if module.is_entry_point() {
-                        catena_console::set_gateway(&url);
+                        catena_console::set_gateway(&urls.main);
+                        process.admin_url = urls.admin;
                     }
-                    process.urls.push((module, url));
+                    process.urls.push((module, urls.main));
                 }
                 Err(error) => {
                     process.services.shut_down().await;

@@ -16,6 +16,10 @@ pub(crate) fn address_table(process: &Process) -> String {
     for (module, url) in &process.urls {
         rows.push(row(module.name(), url, module.serves()));
     }
+    if let Some(url) = &process.admin_url {
+        let serves = "/v1/config/, /v1/prometheus/targets, /metrics, /docs";
+        rows.push(row("admin", url, serves));
+    }
     table(&rows)
 }
 

@@ -121,7 +121,11 @@ fn reference_of_settings_is_current() {
 
     let all = all_settings();
     let mut topics: Vec<(&str, Vec<&Setting>)> = Vec::new();
-    for setting in all.iter().chain(own.iter()) {
+    for setting in all
+        .iter()
+        .chain(own.iter())
+        .filter(|setting| !setting.key.is_refused)
+    {
         match topics.iter_mut().find(|(topic, _)| *topic == setting.topic) {
             Some((_, settings)) => settings.push(setting),
             None => topics.push((setting.topic, vec![setting])),

@@ -241,7 +241,10 @@ impl Plan {
                         format!("{name}, {}", module.title().to_lowercase()),
                     )
                 });
-                addresses.chain(nacos)
+                let admin = services.admin_address();
+                let admin =
+                    admin.map(|address| (address, format!("{name}, --gateway-admin-listen")));
+                addresses.chain(admin).chain(nacos)
             });
         members.chain(services).collect()
     }

@@ -209,12 +209,15 @@ fn processes(plan: &Plan, members: &[&MemberSpec], removed: &[String]) -> Vec<Ve
     let cells = |first: [String; 3], services: Option<&ServiceSpec>, log: &Path| {
         let urls = shown().map(|(index, _)| services.map(|own| own.url(index)).unwrap_or_default());
         let log = log.file_name().unwrap_or_default().display().to_string();
-        first.into_iter().chain(urls).chain([log]).collect()
+        let admin = services
+            .and_then(ServiceSpec::admin_url)
+            .unwrap_or_default();
+        first.into_iter().chain(urls).chain([admin, log]).collect()
     };
 
     let mut titles = ["PROCESS", "CLIENTS", "PEERS"].map(str::to_owned).to_vec();
     titles.extend(shown().map(|(_, module)| module.title().to_uppercase()));
-    titles.push("LOG".to_owned());
+    titles.extend(["ADMIN", "LOG"].map(str::to_owned));
 
     let mut processes = vec![titles];
     let mut services = running_services(plan, removed);

@@ -1,9 +1,9 @@
 //! The processes of a local cluster, and the store that they use.
 
-use std::{fmt, path::PathBuf};
+use std::{fmt, net::IpAddr, path::PathBuf};
 
 use catena_app::module::Values;
-use catena_gateway::nacos;
+use catena_gateway::{admin, nacos};
 use catena_runtime::{Disk, SystemDisk};
 
 use super::{certificate::DevelopmentCertificate, services};
@@ -56,6 +56,25 @@ impl ServiceSpec {
             .iter()
             .position(|module| module.is_entry_point());
         gateway.map(|index| self.url(index)).unwrap_or_default()
+    }
+
+    pub(super) fn admin_address(&self) -> Option<Address> {
+        Address::parse(&admin::address(&self.values)).ok()
+    }
+
+    pub(super) fn admin_url(&self) -> Option<String> {
+        let address = self.admin_address()?;
+        let host = address.host.trim_matches(['[', ']']);
+        let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let has_tls = !self.values.text("tls-cert").is_empty()
+            || (!is_local && self.gateway_url().starts_with("https:"));
+
+        let scheme = if has_tls { "https" } else { "http" };
+        Some(format!(
+            "{scheme}://{}:{}",
+            address.client_host(),
+            address.port
+        ))
     }
 
     /// The HTTP and the gRPC address of `--nacos`, if it is set.

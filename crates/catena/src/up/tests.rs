@@ -317,7 +317,6 @@ fn each_process_gets_its_own_address_id_and_cache_file() {
         "--user-advertise=localhost:7100",
         "--user-id=ann",
         "--cache-file=cache/known.json",
-        "--gateway-nacos",
         "--nacos",
     ];
     let plan = Plan::new(&with_flags(dir.path(), &flags)).unwrap();
@@ -329,7 +328,7 @@ fn each_process_gets_its_own_address_id_and_cache_file() {
         "--user-advertise=localhost:7101",
         "--user-id=ann-2",
         "--cache-file=cache/known-2.json",
-        "--gateway-nacos=true",
+        "--gateway-admin-listen=127.0.0.1:9581",
         "--gateway-nacos-listen=127.0.0.1:8849",
     ] {
         assert!(args.iter().any(|found| found == word), "{word} in {args:?}");
@@ -341,6 +340,8 @@ fn settings_that_do_not_fit_together_are_reported_before_the_start() {
     let dir = tempfile::tempdir().unwrap();
     for (flags, reason) in [
         (&["--gateway-listen=:8080"][..], "--insecure"),
+        (&["--gateway-admin-listen=:9580"], "--insecure"),
+        (&["--gateway-nacos"], "--gateway-nacos-listen"),
         (&["--members-only", "--language=en"], "starts no services"),
         (
             &["--tls", "--gateway-listen=127.0.0.2:8080"],
@@ -369,4 +370,26 @@ fn a_cluster_with_data_keeps_its_ports() {
     let line = r#"{"member-initialized":false,"listen-client-urls":["http://127.0.0.1:3379"],"initial-cluster-state":"new"}"#;
     fs::write(path("infra1.log"), line).unwrap();
     assert!(plan("2379").is_err() && plan("3379").is_ok());
+}
+
+#[test]
+fn each_gateway_gets_its_own_admin_port() {
+    let dir = tempfile::tempdir().unwrap();
+    let ports = |flag: &str| {
+        let plan = Plan::new(&with_flags(dir.path(), &[flag])).unwrap();
+        let ports = plan
+            .services
+            .iter()
+            .map(|own| own.admin_address().unwrap().port);
+        ports.collect::<Vec<_>>()
+    };
+    assert_eq!(ports("--http-port=8000"), [9500, 9501, 9502]);
+    assert_eq!(ports("--port-offset=10000"), [19580, 19581, 19582]);
+    assert_eq!(
+        ports("--gateway-admin-listen=127.0.0.1:7000"),
+        [7000, 7001, 7002]
+    );
+
+    let free = ports("--http-port=0");
+    assert!(!free.contains(&0) && free[0] != free[1], "{free:?}");
 }

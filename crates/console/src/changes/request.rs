@@ -14,7 +14,7 @@ use crate::{
     errors::invalid,
     language::t,
     params::{Params, link},
-    secrets::{HIDDEN, hide, hide_value},
+    secrets::{hide, hide_value},
     timeouts::within,
     user::User,
     view::{Tone, badge, bytes, millis, notice, shorten, values_notice},
@@ -40,22 +40,13 @@ pub(super) fn plan<'a>(console: &'a Console, user: &'a User, params: &Params) ->
     let (method, url) = (request.method(), console.gateway.url()?);
     let (path, headers, body) = (request.uri(), params.text("headers"), params.text("body"));
 
-    // The configuration API returns documents in several encodings, which `hide` does not know.
-    let lower = percent_encoding::percent_decode_str(path.path())
-        .decode_utf8_lossy()
-        .to_lowercase();
-    let has_documents = lower.contains("v1/config") || lower.contains("nacos");
     Ok(Plan {
         object: format!("{method} {}", path.path()),
         preview: html! { pre tabindex="0" { (hide(&format!("{method} {url}{path}\n{headers}\n\n{body}"))) } },
         state: String::new(),
         run: Box::pin(async move {
             let begun = Instant::now();
-            let mut response = within(TIME_LIMIT, Box::pin(console.gateway.send(request))).await?;
-            if has_documents && response.status().is_success() {
-                response.body_mut().bytes = HIDDEN.into();
-                response.headers_mut().clear();
-            }
+            let response = within(TIME_LIMIT, Box::pin(console.gateway.send(request))).await?;
             Ok(Outcome {
                 summary: response.status().to_string(),
                 details: Some(show(&response, user, begun.elapsed(), &trace)),

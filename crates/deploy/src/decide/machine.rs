@@ -1,6 +1,6 @@
 //! The settings and the systemd unit of a machine.
 
-use catena_app::module::{Module, Offer, toml_text};
+use catena_app::module::{Module, Offer, default_admin_port, toml_text};
 
 use super::process::{Address, Instance, Member, server_settings};
 use crate::model::{
@@ -9,7 +9,7 @@ use crate::model::{
     holder::{Holder, MEMBER_NAME},
     host::{CLIENT_PORT, Host, PEER_PORT},
     layout::{AUTH_FILE, CA, RENEWALS_FILE, SETTINGS_FILE},
-    settings::{Settings, port_of},
+    settings::{ADMIN_LISTEN, Settings, port_of},
 };
 
 pub(crate) const SERVICES: &str = "services";
@@ -79,6 +79,14 @@ pub(crate) fn settings(
     let runs = |service: &str| services.iter().any(|name| name == service);
     if runs("gateway") && description.hides_unused_services {
         settings.set(Offer::SETTING, Offer::text_for(&offered(description)));
+    }
+    // Prometheus runs on another machine. Without tokens, the port stays on loopback.
+    let has_auth = overrides.get("auth").is_none() || overrides.text("auth").is_some();
+    if runs("gateway")
+        && has_auth
+        && let Some(port) = port("gateway")
+    {
+        settings.set(ADMIN_LISTEN, host.listen_address(default_admin_port(port)));
     }
     if runs("gateway")
         && runs("console")

@@ -6,9 +6,6 @@ use catena_middleware::client_address::TrustedProxies;
 
 use crate::model::host::is_label;
 
-/// The networks from which clusters take the addresses of their pods.
-const PRIVATE_NETWORKS: &str = "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10";
-
 // A doc comment would replace the help text of the subcommand.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Options {
@@ -42,9 +39,9 @@ pub struct Options {
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = members)]
     pub(super) members: u8,
     /// Networks of the Ingress controller's pods, from which the gateway and the console accept
-    /// X-Forwarded-For, separated by commas; none trusts no proxy
-    #[arg(long, value_name = "NETWORKS", default_value = PRIVATE_NETWORKS, value_parser = networks)]
-    pub(super) trusted_proxies: String,
+    /// X-Forwarded-For, separated by commas; without it, no proxy is trusted
+    #[arg(long, value_name = "NETWORKS", value_parser = networks)]
+    pub(super) trusted_proxies: Option<String>,
     /// Secret with tls.crt, tls.key and ca.crt for the name gateway.NAMESPACE.svc; the gateway then
     /// serves only HTTPS
     #[arg(long, value_name = "NAME", value_parser = dns_label)]

@@ -1,6 +1,6 @@
 //! The workloads of the built-in services.
 
-use catena_app::module::{Module, Offer, Placement};
+use catena_app::module::{Module, Offer, Placement, default_admin_port};
 use catena_scaler::{Metric, Policy};
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     decide::process::{Address, Instance, placement, server_settings},
-    model::settings::port_of,
+    model::settings::{ADMIN_LISTEN, port_of},
 };
 
 /// The port of every service in its pod.
@@ -34,7 +34,9 @@ pub(super) fn manifest(cluster: &Cluster<'_>) -> Manifest {
         "data": {"scaling.yaml": cluster.scaling_document},
     })];
     for module in &cluster.services {
-        objects.extend(workload(cluster, *module).objects(cluster.options));
+        let workload = workload(cluster, *module);
+        objects.extend(workload.objects(cluster.options));
+        objects.extend(workload.admin_service(cluster.options));
     }
 
     Manifest {
@@ -121,6 +123,7 @@ fn complete_gateway(workload: &mut Workload, cluster: &Cluster<'_>) {
         workload.set(Offer::SETTING, &Offer::text_for(&cluster.services));
     }
     workload.ports.extend(further_ports(own));
+    open_admin_port(workload, own);
     workload.uses_tls = has_own_certificate(own);
     workload.has_tcp_probes = own
         .text("gateway.tls-client-ca")
@@ -133,6 +136,17 @@ fn complete_gateway(workload: &mut Workload, cluster: &Cluster<'_>) {
         workload.mount("tls", secret_source(secret));
         workload.set("gateway.tls-cert", "/etc/catena/tls/tls.crt");
         workload.set("gateway.tls-key", "/etc/catena/tls/tls.key");
+    }
+}
+
+/// Prometheus runs in another pod. Without tokens, the port stays on loopback.
+fn open_admin_port(workload: &mut Workload, own: &OwnSettings) {
+    if own.has(ADMIN_LISTEN) {
+        workload.admin_port = own.text(ADMIN_LISTEN).as_deref().and_then(port_of);
+    } else if own.has_auth() {
+        let port = default_admin_port(PORT);
+        workload.set(ADMIN_LISTEN, &format!("0.0.0.0:{port}"));
+        workload.admin_port = Some(port);
     }
 }
 
@@ -152,7 +166,6 @@ fn further_ports(own: &OwnSettings) -> Vec<u16> {
         redirect,
         nacos,
         nacos.and_then(|port| port.checked_add(1000)),
-        own.is_on("gateway.nacos").then_some(PORT + 1000),
     ];
     ports.into_iter().flatten().collect()
 }
@@ -233,6 +246,8 @@ fn publish_container(cluster: &Cluster<'_>) -> Value {
 }
 
 fn put_behind_ingress(workload: &mut Workload, options: &Options) {
-    workload.set("trusted-proxies", &options.trusted_proxies);
+    if let Some(networks) = &options.trusted_proxies {
+        workload.set("trusted-proxies", networks);
+    }
     workload.is_behind_ingress = true;
 }

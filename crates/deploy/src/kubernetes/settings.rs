@@ -135,14 +135,13 @@ impl OwnSettings {
             );
         }
 
-        let is_given = |name| self.values.get(name).is_some();
         ensure!(
-            !is_given("auth") || self.text("auth").is_some() || self.is_on("insecure"),
+            self.has_auth() || self.is_on("insecure"),
             "without auth, the services need insecure = true"
         );
         ensure!(
-            !is_given("member.auto-compaction-mode")
-                || is_given("member.auto-compaction-retention"),
+            !self.has("member.auto-compaction-mode")
+                || self.has("member.auto-compaction-retention"),
             "member.auto-compaction-mode needs member.auto-compaction-retention"
         );
         Ok(())
@@ -178,6 +177,16 @@ impl OwnSettings {
     pub(super) fn text(&self, name: &str) -> Option<String> {
         let text = toml_text(self.values.get(name)?).ok()?;
         (!text.is_empty()).then_some(text)
+    }
+
+    /// Whether a setting is given, even as the empty text.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.values.get(name).is_some()
+    }
+
+    /// Whether the services require tokens.
+    pub(super) fn has_auth(&self) -> bool {
+        !self.has("auth") || self.text("auth").is_some()
     }
 
     pub(super) fn is_on(&self, name: &str) -> bool {

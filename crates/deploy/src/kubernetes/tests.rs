@@ -24,7 +24,7 @@ fn options() -> Options {
         assigned_ids: false,
         namespace: "test".to_owned(),
         members: 5,
-        trusted_proxies: "none".to_owned(),
+        trusted_proxies: None,
         gateway_tls_secret: None,
         dir: "unused".into(),
     }
@@ -167,4 +167,27 @@ fn settings_replace_flags_and_reach_only_their_pods() {
     let mut flags = store::workload(&cluster).args;
     flags.retain(|flag| flag.starts_with("--auto-"));
     assert_eq!(flags, ["--auto-heal", "--auto-compaction-retention=5h"]);
+}
+
+#[test]
+fn admin_port_is_open_only_with_tokens_and_not_in_the_public_service() {
+    for (text, has_flag, port) in [
+        ("", true, Some(9580)),
+        ("settings.gateway.admin-listen = ':7000'", false, Some(7000)),
+        ("settings.gateway.admin-listen = ''", false, None),
+        ("[settings]\nauth = ''\ninsecure = true", false, None),
+    ] {
+        let options = options();
+        let settings = OwnSettings::parse(text, Default::default()).unwrap();
+        let cluster = Cluster::new(&options, &BINARY, settings).unwrap();
+        let gateway = workload(&cluster, "gateway");
+        assert_eq!(gateway.ports, [8080], "{text}");
+        assert_eq!(gateway.admin_port, port, "{text}");
+
+        let manifest = services::manifest(&cluster).to_yaml().unwrap();
+        let flag = "--gateway-admin-listen=0.0.0.0:9580";
+        assert_eq!(manifest.contains(flag), has_flag, "{text}");
+        assert_eq!(manifest.contains("name: gateway-admin"), port.is_some());
+        assert!(!manifest.contains("trusted-proxies"), "{text}");
+    }
 }

@@ -36,6 +36,8 @@ pub(super) struct Workload {
 
     /// The ports of its Service.
     pub(super) ports: Vec<u16>,
+    /// The admin port of a gateway, if other pods can reach it.
+    pub(super) admin_port: Option<u16>,
     pub(super) probe_port: u16,
     /// Whether the port of the probes has TLS.
     pub(super) uses_tls: bool,
@@ -136,6 +138,22 @@ impl Workload {
             }),
             json!({"apiVersion": "apps/v1", "kind": kind, "metadata": metadata, "spec": spec}),
         ]
+    }
+
+    /// The admin port has its own Service, because users expose the main one through a load balancer.
+    /// It is headless, so that Prometheus finds every pod in DNS.
+    pub(super) fn admin_service(&self, options: &Options) -> Option<Value> {
+        Some(json!({
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": {"name": "gateway-admin", "namespace": options.namespace},
+            "spec": {
+                "selector": self.labels(),
+                "ports": [{"name": "admin", "port": self.admin_port?}],
+                "clusterIP": "None",
+                "publishNotReadyAddresses": true,
+            },
+        }))
     }
 
     pub(super) fn labels(&self) -> Value {

@@ -9,6 +9,9 @@ use super::host::Host;
 /// The table whose keys are chosen by users, and so keep their letter case.
 const LABELS: &str = "labels";
 
+/// The address of the gateway's admin port.
+pub(crate) const ADMIN_LISTEN: &str = "gateway.admin-listen";
+
 /// Settings of `catena run`, such as `gateway.listen`.
 #[derive(Clone, Debug, Default, PartialEq, serde::Deserialize)]
 #[serde(try_from = "Table")]
@@ -51,7 +54,8 @@ impl Settings {
 
     /// The names of the settings with an address to listen on, each with its port.
     pub(crate) fn listen_ports(&self) -> impl Iterator<Item = (String, u16)> {
-        let addresses = self.0.iter().filter(|(name, _)| name.contains(".listen"));
+        let is_address = |name: &str| name.contains(".listen") || name == ADMIN_LISTEN;
+        let addresses = self.0.iter().filter(move |(name, _)| is_address(name));
         addresses.filter_map(|(name, value)| Some((name.clone(), port_of(value.as_str()?)?)))
     }
 

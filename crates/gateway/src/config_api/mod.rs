@@ -1,4 +1,4 @@
-//! The configuration centre over HTTP.
+//! The configuration centre over HTTP, on the admin port.
 //!
 //! | request | response |
 //! |---|---|

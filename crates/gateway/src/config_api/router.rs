@@ -15,7 +15,7 @@ use crate::endpoints::{
     PUBLISH_DOCUMENT, READ_DOCUMENT, READ_VERSION, ROLL_BACK, SET_GRAY_RULE, SET_SCHEMA,
 };
 
-/// The common prefix of the routes. The gateway's middleware must not apply a timeout to them,
+/// The common prefix of the routes. The middleware must not apply a timeout to them,
 /// because some wait or stream. The other routes have a timeout of their own.
 pub const PREFIX: &str = "/v1/config/";
 

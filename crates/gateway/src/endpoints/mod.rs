@@ -6,7 +6,6 @@ mod config;
 mod documentation;
 mod jobs;
 mod login;
-mod nacos;
 mod process;
 pub(crate) mod route;
 pub(crate) mod schema;
@@ -19,7 +18,7 @@ pub(crate) use {
     documentation::*,
     jobs::*,
     login::*,
-    process::{PROMETHEUS_TARGETS, RESERVED_PATHS},
+    process::{METRICS, PROMETHEUS_TARGETS, RESERVED_PATHS},
     route::DocumentedRoute,
     users::*,
 };
@@ -36,17 +35,21 @@ pub struct Route {
 }
 
 macro_rules! table {
-    ($($route:path,)*) => {
-        /// All routes that a gateway can have, with their documentation. Some are only served if
-        /// they are enabled: see [`Group`].
-        pub(crate) static DOCUMENTED: &[&DocumentedRoute] = &[$(&$route),*];
+    (public: $($public:path),*; admin: $($admin:path),*;) => {
+        /// The routes of both ports, with their documentation. Some are only served if they are
+        /// enabled: see [`Group`].
+        pub(crate) static DOCUMENTED: &[&DocumentedRoute] = &[$(&$public,)* $(&$admin),*];
 
-        /// All routes that a gateway can have.
-        pub const TABLE: &[Route] = &[$($route.summary()),*];
+        /// All routes that a gateway can have on its public port.
+        pub const TABLE: &[Route] = &[$($public.summary()),*];
+
+        /// The routes that only the admin port has.
+        pub const ADMIN_TABLE: &[Route] = &[$($admin.summary()),*];
     };
 }
 
 table! {
+    public:
     users::PING,
     users::GET_USER,
     users::CREATE_USER,
@@ -59,8 +62,6 @@ table! {
     chat::CHAT_SCRIPT,
     process::HEALTHZ,
     process::READYZ,
-    process::METRICS,
-    process::PROMETHEUS_TARGETS,
     jobs::READ_JOB,
     documentation::OPENAPI,
     documentation::DOCS,
@@ -68,7 +69,11 @@ table! {
     login::LOG_IN,
     login::REFRESH,
     login::LOG_OUT,
-    login::PUBLIC_KEYS,
+    login::PUBLIC_KEYS;
+
+    admin:
+    process::METRICS,
+    process::PROMETHEUS_TARGETS,
     config::LIST_DOCUMENTS,
     config::FOLLOW_DOCUMENTS,
     config::LIST_LISTENERS,
@@ -84,26 +89,7 @@ table! {
     config::LIST_GRAY_RULES,
     config::SET_GRAY_RULE,
     config::DELETE_GRAY_RULE,
-    config::PROMOTE_GRAY_RULE,
-    nacos::LOG_IN,
-    nacos::LOG_IN_SHORT,
-    nacos::LOG_IN_V3,
-    nacos::READ_CONFIG,
-    nacos::PUBLISH_CONFIG,
-    nacos::DELETE_CONFIG,
-    nacos::LISTEN_TO_CONFIGS,
-    nacos::READ_CONFIG_V2,
-    nacos::PUBLISH_CONFIG_V2,
-    nacos::DELETE_CONFIG_V2,
-    nacos::REGISTER_INSTANCE,
-    nacos::UPDATE_INSTANCE,
-    nacos::PATCH_INSTANCE,
-    nacos::DEREGISTER_INSTANCE,
-    nacos::READ_INSTANCE,
-    nacos::RENEW_INSTANCE,
-    nacos::LIST_INSTANCES,
-    nacos::LIST_SERVICES,
-    nacos::READ_NAMING_STATUS,
+    config::PROMOTE_GRAY_RULE;
 }
 
 /// Whether a path matches a pattern such as `/users/{id}`.
@@ -138,10 +124,11 @@ mod tests {
     /// pattern at startup.
     #[test]
     fn no_two_routes_have_the_same_pattern() {
-        for (index, route) in TABLE.iter().enumerate() {
-            let same = |other: &&Route| (other.method, other.path) == (route.method, route.path);
+        let all: Vec<_> = TABLE.iter().chain(ADMIN_TABLE).collect();
+        for (index, route) in all.iter().enumerate() {
+            let same = |other: &&&Route| (other.method, other.path) == (route.method, route.path);
             assert_eq!(
-                TABLE[index + 1..].iter().find(same).map(|route| route.path),
+                all[index + 1..].iter().find(same).map(|route| route.path),
                 None
             );
         }

@@ -8,7 +8,7 @@ use super::{
 };
 
 /// Paths that always belong to the gateway. Configured routes do not apply to them.
-pub(crate) const RESERVED_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
+pub(crate) const RESERVED_PATHS: [&str; 2] = ["/healthz", "/readyz"];
 
 pub(crate) static HEALTHZ: DocumentedRoute = DocumentedRoute {
     responses: &[DocumentedResponse::new(
@@ -43,7 +43,7 @@ pub(crate) static METRICS: DocumentedRoute = DocumentedRoute {
         "the metrics in Prometheus' text format",
         Some(Content::Text("text/plain")),
     )],
-    ..DocumentedRoute::new(Group::Process, "GET", "/metrics", "metrics for Prometheus")
+    ..DocumentedRoute::new(Group::Metrics, "GET", "/metrics", "metrics for Prometheus")
 };
 
 pub(crate) static PROMETHEUS_TARGETS: DocumentedRoute = DocumentedRoute {
@@ -53,7 +53,7 @@ pub(crate) static PROMETHEUS_TARGETS: DocumentedRoute = DocumentedRoute {
         Some(Content::Json(target_groups)),
     )],
     ..DocumentedRoute::new(
-        Group::Config,
+        Group::Metrics,
         "GET",
         "/v1/prometheus/targets",
         "the instances of all services, for Prometheus' HTTP service discovery",

@@ -32,7 +32,7 @@ pub(crate) struct DocumentedRoute {
 pub enum Group {
     /// Users.
     Users,
-    /// Health and metrics of the process.
+    /// The health of the process.
     Process,
     /// The documentation of the routes.
     Documentation,
@@ -41,14 +41,19 @@ pub enum Group {
     /// Requests that run in the background. They exist only with
     /// [`LiveFeatures`](crate::LiveFeatures).
     Jobs,
-    /// The configuration centre and the registry: [`config_api::router`](crate::config_api::router) and
-    /// [`prometheus::router`](crate::routes::prometheus::router).
+    /// The configuration centre, on the [admin port](crate::admin).
     Config,
     /// Logins: [`auth::router`](crate::routes::auth::router). They exist only with authentication.
     Login,
-    /// The API for Nacos clients: [`nacos::router`](crate::nacos::router) and
-    /// [`nacos::naming_router`](crate::nacos::naming_router).
-    Nacos,
+    /// The metrics and the targets for Prometheus, on the [admin port](crate::admin).
+    Metrics,
+}
+
+impl Group {
+    /// Whether only the admin port serves these routes.
+    pub(crate) fn is_management(self) -> bool {
+        matches!(self, Self::Config | Self::Metrics)
+    }
 }
 
 /// A parameter of a request.
@@ -69,8 +74,6 @@ pub(crate) enum Content {
     Data(fn() -> Value),
     /// JSON without an envelope.
     Json(fn() -> Value),
-    /// An HTML form.
-    Form(fn() -> Value),
     /// A text of this media type.
     Text(&'static str),
 }

@@ -6,14 +6,14 @@ use catena_app::{
     RunningService, Settings, StartError,
     module::{
         Context, DocumentResult, Examples, Key, KnownNames, Lookup, Module, ModuleSettings, Names,
-        PortFlag, Reader, Values,
+        PortFlag, Reader, Values, check_address,
     },
 };
 use catena_middleware::observe::AccessFormat;
 
 use super::{start::start, tables};
 use crate::{
-    LiveFeatureSettings, NAME,
+    LiveFeatureSettings, NAME, admin,
     https::{Certificates, redirect_address},
     key_places::KEY_PLACES,
     routing::{EXTERNAL, document::cross_checks},
@@ -43,7 +43,7 @@ impl Module for GatewayModule {
     }
 
     fn serves(&self) -> &'static str {
-        "routes, /ping, /docs, /v1/config/, /healthz, /readyz, /metrics"
+        "routes, /ping, /docs, /healthz, /readyz"
     }
 
     fn settings(&self) -> Vec<Key> {
@@ -82,6 +82,8 @@ impl Module for GatewayModule {
                  port, such as 443"
             ));
         }
+        check_address(&admin::address(values), admin::LISTEN_FLAG, process)?;
+
         let has_tls = !values.text("tls-cert").is_empty();
         Certificates::check(
             &ModuleSettings::of(self, values),

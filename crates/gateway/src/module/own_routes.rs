@@ -5,33 +5,23 @@ use catena_app::{
     Outbound, StartError, balanced_transport,
     module::{Context, Offer},
 };
-use catena_config::ConfigCenter;
 
 use crate::{
-    LiveFeatures, chat, config_api, nacos,
-    routes::{Group, auth, openapi, prometheus},
-    settings::NACOS,
+    LiveFeatures, chat,
+    routes::{Group, auth, openapi},
 };
 
-/// The routes that the gateway serves itself, apart from those for users.
+/// The routes that the gateway serves itself on its public port, apart from those for users.
 #[inline]
 pub(super) fn own_routes(
     context: &Context<'_>,
     features: &LiveFeatures,
-    center: ConfigCenter,
-    nacos: &nacos::Server,
 ) -> Result<Router, StartError> {
     let app = context.app();
     let offer = Offer::of(context.values());
-    let mut groups = vec![
-        Group::Process,
-        Group::Documentation,
-        Group::Config,
-        Group::Jobs,
-    ];
+    let mut groups = vec![Group::Process, Group::Documentation, Group::Jobs];
 
-    let mut routes =
-        config_api::router(center, app.closing()).merge(prometheus::router(app.registry()));
+    let mut routes = Router::new();
     if offer.has("user") {
         groups.push(Group::Users);
     }
@@ -41,10 +31,6 @@ pub(super) fn own_routes(
         routes = routes.merge(chat::router(service, app.closing()));
     }
 
-    if context.settings.get(&NACOS) {
-        groups.push(Group::Nacos);
-        routes = routes.merge(nacos.router());
-    }
     if let Some(authenticator) = app.authenticator() {
         groups.push(Group::Login);
         routes = routes.merge(auth::router(authenticator));

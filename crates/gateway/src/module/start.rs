@@ -17,17 +17,16 @@ use super::{
     tables::table_reader,
 };
 use crate::{
-    LiveFeatures, NAME, chat, config_api,
+    LiveFeatures, NAME, admin, chat,
     gateway::definition_of,
     https::{Certificates, redirect_address, redirect_service},
     nacos,
     obstacles::Obstacles,
     readiness,
-    routes::prometheus,
     routing::StartPage,
     settings::{
-        CALL_TIMEOUT, NACOS, NACOS_SEPARATE_GROUPS, REGION, START_PAGE, connection_limits,
-        head_limits, limits, route_options,
+        CALL_TIMEOUT, NACOS_SEPARATE_GROUPS, REGION, START_PAGE, connection_limits, head_limits,
+        limits, route_options,
     },
 };
 
@@ -72,7 +71,12 @@ pub(super) async fn start(context: &Context<'_>) -> Result<RunningService, Start
     let modules = context.modules().iter().map(|module| module.name());
     let nacos = nacos::Server::new(app, center.clone(), modules.collect())
         .separate_groups(settings.get(&NACOS_SEPARATE_GROUPS));
-    let routes = own_routes(context, &features, center, &nacos)?;
+    let routes = own_routes(context, &features)?;
+    let admin = admin::definition(app, center, &features)
+        .listen(&admin::address(context.values()), admin::LISTEN_FLAG)
+        .connection_limits(connection_limits(settings))
+        .limits(limits(settings))
+        .audited(app);
 
     let certificates = Certificates::open(context)
         .await
@@ -83,19 +87,13 @@ pub(super) async fn start(context: &Context<'_>) -> Result<RunningService, Start
     let obstacles = report_obstacles(context, &certificates, redis);
 
     let access_log = open_access_log(context)?;
-    let mut definition = definition_of(users, routes, Some(features.clone()))
+    let definition = definition_of(users, routes, Some(features.clone()))
         .threads(Threads::PerCore)
         .connection_limits(connection_limits(settings))
         .limits(limits(settings))
         .without_time_limit(chat::PATH)
-        .without_time_limit(prometheus::PATH)
-        .without_time_limit(config_api::PREFIX)
-        .without_time_limit(nacos::PREFIX)
-        .access_log(access_log.clone());
-
-    if settings.get(&NACOS) {
-        definition = definition.checked_by_handlers(nacos::PREFIX);
-    }
+        .access_log(access_log.clone())
+        .admin(admin);
 
     let for_hosts = certificates.clone();
     let served = context.serve_with_documents(
@@ -125,8 +123,6 @@ pub(super) async fn start(context: &Context<'_>) -> Result<RunningService, Start
     };
     if let Some(address) = nacos::address(context.values()) {
         ports.serve_at(&address, limits(settings)).await?;
-    } else if settings.get(&NACOS) {
-        ports.serve_above(running.address()).await;
     }
     Ok(running)
 }

@@ -7,14 +7,7 @@ use catena_app::{
     module::{Context, DocumentResult, Reader},
 };
 
-use crate::{
-    LiveFeatureSettings, NAME, obstacles::Obstacles, routing::document::cross_checks,
-    settings::NACOS,
-};
-
-const OPEN_CONFIGURATION: &str = "the clients that this route refuses can still replace it, through \
-    /v1/config: start the gateways with --auth, or add routes with `status: 403` for \
-    /v1/config/{*rest} and, if it is served, /nacos/{*rest}";
+use crate::{LiveFeatureSettings, NAME, obstacles::Obstacles, routing::document::cross_checks};
 
 /// Reads the tables, with the warnings that are the same in every process.
 #[inline]
@@ -46,28 +39,12 @@ pub(super) fn table_reader(
     context: &Context<'_>,
     obstacles: Arc<Obstacles>,
 ) -> impl Fn(&Reader<'_>) -> DocumentResult<LiveFeatureSettings> + use<> {
-    let mut open_paths = Vec::new();
     let authenticator = context.app().authenticator();
-    if authenticator.is_none() {
-        open_paths.push("/v1/config/default/gateway/routes.yaml");
-        open_paths.extend(
-            context
-                .settings
-                .get(&NACOS)
-                .then_some("/nacos/v1/cs/configs"),
-        );
-    }
 
     move |documents| {
         let tables = read(documents)?;
         for (key, problem) in obstacles.find(&tables) {
             documents.advise(&key, problem);
-        }
-        for index in open_paths
-            .iter()
-            .filter_map(|path| tables.routes.fails_to_restrict(path))
-        {
-            documents.advise(&format!("{NAME}.routes.{index}.path"), OPEN_CONFIGURATION);
         }
 
         let compare =

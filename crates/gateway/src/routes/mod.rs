@@ -1,6 +1,6 @@
 //! The routes of the gateway.
 //!
-//! - [`TABLE`] lists all of them, and `endpoints/` has their documentation;
+//! - [`TABLE`] and [`ADMIN_TABLE`] list all of them, and `endpoints/` has their documentation;
 //! - each resource has a file with its handlers;
 //! - [`openapi`] serves the documentation.
 
@@ -8,10 +8,10 @@ pub mod auth;
 mod get_user;
 pub mod openapi;
 mod ping;
-pub mod prometheus;
+pub(crate) mod prometheus;
 mod router;
 mod users;
 
 pub(crate) use router::router;
 
-pub use crate::endpoints::{Group, Route, TABLE, matches};
+pub use crate::endpoints::{ADMIN_TABLE, Group, Route, TABLE, matches};

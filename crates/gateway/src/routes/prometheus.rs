@@ -11,11 +11,11 @@ use serde::Serialize;
 use crate::endpoints::PROMETHEUS_TARGETS;
 
 /// The path. Searching a large store for services can take longer than other requests may.
-pub const PATH: &str = PROMETHEUS_TARGETS.path;
+pub(crate) const PATH: &str = PROMETHEUS_TARGETS.path;
 
 /// The route.
 #[inline]
-pub fn router(registry: Registry) -> Router {
+pub(crate) fn router(registry: Registry) -> Router {
     let router = Router::new().route(PATH, PROMETHEUS_TARGETS.to(targets));
     router.with_state(registry)
 }

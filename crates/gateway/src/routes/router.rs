@@ -10,8 +10,8 @@ use crate::{
     },
 };
 
-/// The router for the routes with handlers in this module. The middleware serves `/healthz`,
-/// `/readyz` and `/metrics`.
+/// The router for the routes with handlers in this module. The middleware serves `/healthz` and
+/// `/readyz`.
 pub(crate) fn router(users: Option<UserClient>) -> Router {
     let users = users.map(|users| user_routes().with_state(users));
     users

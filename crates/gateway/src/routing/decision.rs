@@ -122,8 +122,8 @@ impl Decider {
                 Some(choice) => (choice, true),
                 None => (Choice::Route(index), false),
             },
-            // Operators need the gateway's own paths to end a maintenance.
-            None if is_own_path(request.uri().path(), gateway.served) => (Choice::BuiltIn, true),
+            // Operators need to log in to end a maintenance.
+            None if is_own_path(request.uri(), gateway.served) => (Choice::BuiltIn, true),
             None => (self.other_methods(request), false),
         };
 

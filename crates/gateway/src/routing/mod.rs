@@ -34,7 +34,7 @@
 //! | `document` | the routes with the other tables, and the checks that they fit together |
 //! | `decision` | decides which route gets a request, and whether it is refused |
 //! | `table` | finds the routes that match a request |
-//! | `own_endpoints` | keeps broad routes from taking over logins and configuration |
+//! | `own_endpoints` | keeps broad routes from taking over logins, and from exposing `/metrics` |
 //! | `identity` | asks the service of `auth-request`, and guards the headers that it sets |
 //! | `forward` | passes requests on to services |
 //! | `files`, `reply` | serve folders, redirects and fixed responses |

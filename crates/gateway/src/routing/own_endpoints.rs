@@ -1,44 +1,91 @@
-//! The endpoints of the gateway that a [broad](is_broad) route does not take over.
+//! The paths that a route gets only if it names them.
 //!
-//! Their requests carry passwords and configuration, and operators need them to correct a route. Other
-//! paths of the gateway, such as `/users` and `/docs`, are common in web sites, so any route can have them.
+//! - Logins carry passwords, so a [broad](is_broad) route does not take them over. Other paths of the
+//!   gateway, such as `/users` and `/docs`, are common in web sites, so any route can have them.
+//! - Many upstreams serve `/metrics` to everyone. Unless a route names that path, it gets 404.
 
 use std::sync::LazyLock;
 
 use catena_app::auth::{AuthSettings, is_broad};
-use catena_middleware::path::{PathPattern, PathTree};
-use http::{Method, Request};
+use catena_middleware::{
+    Error, Result,
+    chain::RouteRules,
+    path::{PathPattern, PathRules, PathTree, Spelling},
+    reasons,
+};
+use http::{Method, Request, Uri};
 
-use super::RouteSettings;
-use crate::endpoints::{DOCUMENTED, DocumentedRoute, Group, PUBLIC_KEYS, RESERVED_PATHS};
+use super::{
+    RouteSettings,
+    decision::{Choice, Decision},
+};
+use crate::endpoints::{DOCUMENTED, DocumentedRoute, Group, METRICS, PUBLIC_KEYS, RESERVED_PATHS};
 
-/// One route of the table for each path.
+/// One route of the public port for each path.
 static ENDPOINTS: LazyLock<PathTree<Option<&'static DocumentedRoute>>> = LazyLock::new(|| {
     let mut tree = PathTree::default();
-    for route in DOCUMENTED {
+    for route in DOCUMENTED
+        .iter()
+        .filter(|route| !route.group.is_management())
+    {
         let path = PathPattern::parse(route.path).expect("the paths of the table are valid");
         *tree.entry(&path) = Some(*route);
-    }
-    // The table has only the routes that the client libraries of Nacos use.
-    let of_nacos = DOCUMENTED
-        .iter()
-        .copied()
-        .find(|route| route.group == Group::Nacos);
-    for endpoint in catena_nacos::routes::ALL {
-        let path = PathPattern::parse(endpoint.route.path).expect("the paths of Nacos are valid");
-        *tree.entry(&path) = of_nacos;
     }
     tree
 });
 
+/// A rule for `/metrics` alone.
+static METRICS_RULE: LazyLock<PathRules<()>> = LazyLock::new(|| {
+    let mut rules = PathRules::default();
+    let _is_valid = rules.set(METRICS.path, ());
+    rules
+});
+
 /// Whether the gateway answers a path without a built-in service.
-pub(super) fn is_own_path(path: &str, served: &[Group]) -> bool {
-    let group = ENDPOINTS
-        .find(path, |endpoint| *endpoint)
-        .map(|endpoint| endpoint.group);
-    group.is_some_and(|group| {
-        served.contains(&group) && !matches!(group, Group::Users | Group::Chat)
+pub(super) fn is_own_path(target: &Uri, served: &[Group]) -> bool {
+    let endpoint = ENDPOINTS.find(target.path(), |endpoint| *endpoint);
+    let is_served = endpoint.is_some_and(|endpoint| {
+        served.contains(&endpoint.group) && !matches!(endpoint.group, Group::Users | Group::Chat)
+    });
+    is_served || may_mean_metrics(target)
+}
+
+/// Whether an upstream may read a path as `/metrics`, as many do with `/metrics/` or `/Metrics;a`.
+fn may_mean_metrics(target: &Uri) -> bool {
+    // No other byte can begin such a spelling, so most requests end here.
+    let first = target.path().bytes().find(|byte| *byte != b'/');
+    if !matches!(first, Some(b'm' | b'M' | b'%' | b';' | b'\\')) {
+        return false;
+    }
+
+    let mut request = Request::new(());
+    request.uri_mut().clone_from(target);
+    request.extensions_mut().insert(RouteRules {
+        timeout: None,
+        body_bytes_max: None,
+        is_for_host: false,
+        is_forwarded: true,
+    });
+    let Ok(others) = Spelling::others(&request, false) else {
+        return true;
+    };
+
+    let mut spellings = others.into_iter().chain([Spelling::of(&request)]);
+    spellings.any(|spelling| {
+        let mut rules = METRICS_RULE.find_ranked(&spelling, "", |_| Some(0));
+        rules.next().is_some()
     })
+}
+
+impl Decision<'_> {
+    /// Fails for `/metrics` unless a route has got it. No access rule applies, since there is nothing to
+    /// open.
+    pub(crate) fn check_metrics<B>(&self, request: &Request<B>) -> Result<()> {
+        if matches!(self.choice, Choice::BuiltIn) && may_mean_metrics(request.uri()) {
+            return Err(Error::of(&reasons::ROUTE_NOT_FOUND));
+        }
+        Ok(())
+    }
 }
 
 impl RouteSettings {
@@ -49,25 +96,28 @@ impl RouteSettings {
         served: &[Group],
         auth: Option<&AuthSettings>,
     ) -> bool {
-        let path = request.uri().path();
-        let is_kept = |endpoint: &DocumentedRoute| match endpoint.group {
-            group if !served.contains(&group) => false,
-            Group::Config | Group::Nacos => true,
-            Group::Login if endpoint.path == PUBLIC_KEYS.path => {
-                auth.is_some_and(AuthSettings::can_sign)
-            }
-            // A web site can have its page for logins at the same path.
-            Group::Login if matches!(*request.method(), Method::GET | Method::HEAD) => false,
-            Group::Login => auth.is_some_and(AuthSettings::has_login),
-            Group::Users | Group::Process | Group::Documentation | Group::Chat | Group::Jobs => {
-                false
-            }
-        };
+        RESERVED_PATHS.contains(&request.uri().path())
+            || self.would_expose_metrics(request.uri())
+            || auth.is_some_and(|auth| {
+                is_broad(&self.path) && served.contains(&Group::Login) && is_login(request, auth)
+            })
+    }
 
-        RESERVED_PATHS.contains(&path)
-            || (is_broad(&self.path)
-                && ENDPOINTS
-                    .find(path, |endpoint| *endpoint)
-                    .is_some_and(is_kept))
+    /// A folder has no other spellings, and can have a page at `/metrics/`.
+    fn would_expose_metrics(&self, target: &Uri) -> bool {
+        !self.path.starts_with_literal()
+            && may_mean_metrics(target)
+            && (self.rules().is_forwarded || target.path() == METRICS.path)
+    }
+}
+
+/// Whether a request is for the logins or the public keys that these settings turn on.
+fn is_login<B>(request: &Request<B>, auth: &AuthSettings) -> bool {
+    let endpoint = ENDPOINTS.find(request.uri().path(), |endpoint| *endpoint);
+    match endpoint.filter(|endpoint| endpoint.group == Group::Login) {
+        Some(endpoint) if endpoint.path == PUBLIC_KEYS.path => auth.can_sign(),
+        // A web site can have its page for logins at the same path.
+        Some(_) => !matches!(*request.method(), Method::GET | Method::HEAD) && auth.has_login(),
+        None => false,
     }
 }

@@ -111,7 +111,7 @@ fn routes_that_cannot_work_load_with_a_warning() {
         {"path": "/shop/:id", "service": "shadowed"},
         {"path": "/shop/{id}", "service": "shop"},
         {"path": "/files/*.js", "service": "files", "methods": ["GTE"]},
-        {"path": "/metrics", "service": "shop", "rewrite": "/$1"},
+        {"path": "/readyz", "service": "shop", "rewrite": "/$1"},
     ]));
     let keys: Vec<_> = settings
         .warnings()

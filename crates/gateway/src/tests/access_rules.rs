@@ -13,7 +13,6 @@ async fn each_path_needs_its_scope() {
     let plain = gateway.token(&[]).await;
     let metrics = gateway.token(&["metrics"]).await;
     for version in VERSIONS {
-        let mut client = Client::connect(version, gateway.address()).await;
         for (path, token, status, reason) in [
             ("/ping", None, 200, ""),
             ("/healthz", None, 200, ""),
@@ -31,6 +30,14 @@ async fn each_path_needs_its_scope() {
                 "SCOPE_MISSING",
             ),
         ] {
+            let is_management = path == "/metrics" || path.starts_with("/v1/");
+            let port = if is_management {
+                gateway.admin_address()
+            } else {
+                gateway.address()
+            };
+            let mut client = Client::connect(version, port).await;
+
             let authorization = token.map(|token| token.replacen("Bearer", "bearer", 1));
             let headers = authorization
                 .iter()
@@ -149,12 +156,13 @@ async fn public_pages_of_the_gateway_are_not_public_in_other_services() {
 async fn an_encoded_slash_does_not_avoid_the_rule_for_a_path() {
     let gateway = TestGateway::with_authentication().await;
     gateway.set_routes(serde_json::json!([{"path": "/{*rest}", "service": "nobody"}]));
+    gateway.set_access(serde_json::json!([{"path": "/v1/staff/{*rest}", "scopes": ["admin"]}]));
     let ann = gateway.log_in("ann", &[]).await;
     let mut client = Client::connect(Version::Http1, gateway.address()).await;
     for (path, reason) in [
-        ("/v1/config/shop", "SCOPE_MISSING"),
-        ("/v1%2Fconfig/shop", "SCOPE_MISSING"),
-        ("/v1%2fconfig%2Fshop", "SCOPE_MISSING"),
+        ("/v1/staff/shop", "SCOPE_MISSING"),
+        ("/v1%2Fstaff/shop", "SCOPE_MISSING"),
+        ("/v1%2fstaff%2Fshop", "SCOPE_MISSING"),
         ("/items%2Fshop", "NO_INSTANCE"),
     ] {
         let headers = [("authorization", &ann[..])];

@@ -105,7 +105,7 @@ async fn annotated_methods_are_served_unless_a_route_is_configured() {
             "{path}"
         );
     }
-    let metrics = client.call("GET", "/metrics", None).await.body;
+    let metrics = gateway.metrics();
     assert!(metrics.contains(r#""/v1/people/{user_id}""#), "{metrics}");
 
     let greeting = client.call("POST", "/v1/people/7:greet", Some("{}")).await;

@@ -121,11 +121,20 @@ fn is_stream(operation: &Value) -> bool {
     content["text/event-stream"].is_object()
 }
 
+async fn clients_of_both_ports(gateway: &TestGateway) -> Vec<Client> {
+    let mut clients = Vec::new();
+    for address in [gateway.address(), gateway.admin_address()] {
+        for version in VERSIONS {
+            clients.push(Client::connect(version, address).await);
+        }
+    }
+    clients
+}
+
 #[tokio::test]
 async fn every_described_route_is_served() {
     let gateway = TestGateway::start().await;
-    for version in VERSIONS {
-        let mut client = Client::connect(version, gateway.address()).await;
+    for mut client in clients_of_both_ports(&gateway).await {
         let description = Description::read(&mut client).await;
         for (method, path, operation) in description.operations() {
             let path = example(path);
@@ -149,23 +158,22 @@ async fn every_described_route_is_served() {
 #[tokio::test]
 async fn every_method_is_described() {
     let gateway = TestGateway::start().await;
-    let mut client = Client::connect(Version::Http1, gateway.address()).await;
-    let description = Description::read(&mut client).await;
-    for (path, methods) in description.0["paths"].as_object().unwrap() {
-        let options = client.call("OPTIONS", &example(path), None).await;
-        let allowed = options.headers["allow"].to_str().unwrap();
-        let mut allowed: BTreeSet<_> = allowed.split(',').map(str::to_lowercase).collect();
-        allowed.remove("head");
-        let described: BTreeSet<_> = methods.as_object().unwrap().keys().cloned().collect();
-        assert_eq!(allowed, described, "{path}");
+    for mut client in clients_of_both_ports(&gateway).await {
+        let description = Description::read(&mut client).await;
+        for (path, methods) in description.0["paths"].as_object().unwrap() {
+            let options = client.call("OPTIONS", &example(path), None).await;
+            let allowed = options.headers["allow"].to_str().unwrap();
+            let mut allowed: BTreeSet<_> = allowed.split(',').map(str::to_lowercase).collect();
+            allowed.remove("head");
+            let described: BTreeSet<_> = methods.as_object().unwrap().keys().cloned().collect();
+            assert_eq!(allowed, described, "{path}");
+        }
     }
 }
 
 #[tokio::test]
 async fn successful_responses_have_the_described_form() {
     let gateway = TestGateway::start().await;
-    let mut client = Client::connect(Version::Http1, gateway.address()).await;
-    let description = Description::read(&mut client).await;
     let user = json!({"name": "a", "email": "a@b.c", "age": 30});
     let document = json!({"content": "a = 1", "author": "ops"});
     let gray = json!({"rule": "some", "match": {"ids": ["one"]}, "content": "a = 2"});
@@ -203,6 +211,12 @@ async fn successful_responses_have_the_described_form() {
             &json!({"to": 1}),
         ),
     ] {
+        let mut client = if path.starts_with(app) {
+            gateway.admin_client().await
+        } else {
+            gateway.client().await
+        };
+        let description = Description::read(&mut client).await;
         let operation = description.operation(method, &path).unwrap();
         let json = [
             ("content-type", "application/json"),
@@ -243,8 +257,7 @@ async fn all_errors_are_described() {
 #[tokio::test]
 async fn routes_need_a_token_if_the_description_says_so() {
     let gateway = TestGateway::with_authentication().await;
-    for version in VERSIONS {
-        let mut client = Client::connect(version, gateway.address()).await;
+    for mut client in clients_of_both_ports(&gateway).await {
         let description = Description::read(&mut client).await;
         for (method, path, operation) in description.operations() {
             let body = operation["requestBody"].is_object().then_some("{}");
@@ -256,45 +269,6 @@ async fn routes_need_a_token_if_the_description_says_so() {
             assert_eq!(is_refused, needs_token, "{method} {path}: {response:?}");
         }
     }
-}
-
-/// Whoever can register an instance receives requests of its service.
-#[tokio::test]
-async fn naming_routes_of_nacos_need_the_scope_admin() {
-    let gateway = TestGateway::with_authentication().await;
-    let mut client = Client::connect(Version::Http1, gateway.address()).await;
-    let path = "/nacos/v1/ns/instance?serviceName=shop&ip=127.0.0.1&port=1";
-    for (scope, status) in [("metrics", 403), ("admin", 200)] {
-        let token = gateway.log_in(scope, &[scope]).await;
-        let headers = [("authorization", token.as_str())];
-        let response = client.call_with("POST", path, &headers, "").await;
-        assert_eq!(response.status, status, "{response:?}");
-    }
-}
-
-/// The handlers below `/nacos` check tokens themselves, but they do not see these requests.
-#[tokio::test]
-async fn configured_route_below_nacos_needs_the_scope_admin() {
-    let gateway = TestGateway::with_authentication().await;
-    gateway.set_routes(serde_json::json!([{"path": "/nacos/{*rest}", "service": "shop"}]));
-    let mut client = Client::connect(Version::Http1, gateway.address()).await;
-    let token = gateway.log_in("shop", &["nacos:*"]).await;
-    for (headers, status) in [(&[][..], 401), (&[("authorization", token.as_str())], 403)] {
-        let response = client
-            .call_with("GET", "/nacos/v1/ns/service/list", headers, "")
-            .await;
-        assert_eq!(response.status, status, "{response:?}");
-    }
-}
-
-#[tokio::test]
-async fn missing_document_has_the_text_of_nacos() {
-    let gateway = TestGateway::start().await;
-    let mut client = Client::connect(Version::Http1, gateway.address()).await;
-    let path = "/nacos/v1/cs/configs?dataId=a.toml&group=shop";
-    let missing = client.call("GET", path, None).await;
-    let found = (missing.status, missing.body.as_str());
-    assert_eq!(found, (404, "config data not exist"));
 }
 
 #[tokio::test]

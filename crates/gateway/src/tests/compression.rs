@@ -53,10 +53,10 @@ async fn responses_are_compressed_for_clients_that_accept_it() {
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
         for (is_on, accepted, path, expected) in [
-            (true, "gzip, deflate, br", "/metrics", Some("gzip")),
-            (true, "identity", "/metrics", None),
+            (true, "gzip, deflate, br", "/openapi.json", Some("gzip")),
+            (true, "identity", "/openapi.json", None),
             (true, "gzip", "/ping", None),
-            (false, "gzip", "/metrics", None),
+            (false, "gzip", "/openapi.json", None),
         ] {
             gateway.set_web(json!({ "compression": is_on }));
             let headers = [("accept-encoding", accepted)];
@@ -65,7 +65,7 @@ async fn responses_are_compressed_for_clients_that_accept_it() {
             let encoding = encoding.map(|encoding| encoding.to_str().unwrap());
             assert_eq!(encoding, expected, "{is_on} {accepted} {path}");
             let varies = response.headers.contains_key("vary");
-            assert_eq!(varies, is_on && path == "/metrics");
+            assert_eq!(varies, is_on && path == "/openapi.json");
         }
     }
 }

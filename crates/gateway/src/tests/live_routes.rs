@@ -460,8 +460,7 @@ async fn grpc_stream_of_a_service_that_dies_ends_as_unavailable() {
     assert!(!status.message().contains("127.0.0.1"), "{status}");
     assert_eq!(Error::from(status).reason(), "UPSTREAM_UNAVAILABLE");
 
-    let mut client = gateway.client().await;
-    let metrics = client.call("GET", "/metrics", None).await.body;
+    let metrics = gateway.metrics();
     assert!(
         metrics.contains(r#"Health/Watch",status="503"} 1"#),
         "{metrics}"
@@ -513,7 +512,7 @@ async fn failures_of_a_service_have_their_own_reasons() {
     // Errors of the service itself are not changed.
     let missing = client.call("GET", "/slow/missing", None).await;
     assert_eq!((missing.status, missing.body.as_str()), (404, "none"));
-    let metrics = client.call("GET", "/metrics", None).await.body;
+    let metrics = gateway.metrics();
     assert!(metrics.contains("route=\"/slow/{*path}\""), "{metrics}");
 
     let hanging = client.request("POST", "/slow/hang", &[], "");
@@ -548,8 +547,7 @@ async fn a_response_that_the_service_does_not_complete_counts_as_failed() {
     let request = client.request("GET", "/file", &[], "");
     assert!(client.try_send(request).await.is_err());
 
-    let mut client = gateway.client().await;
-    let metrics = client.call("GET", "/metrics", None).await.body;
+    let metrics = gateway.metrics();
     let failed = r#"route="/file",status="500"} 1"#;
     assert!(metrics.contains(failed), "{metrics}");
 }

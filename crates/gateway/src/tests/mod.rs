@@ -15,6 +15,7 @@
 //! - [`auth_request`]: routes that ask a service;
 //! - [`verified_headers`]: generated routes to the same instances, against a model;
 //! - [`own_endpoints`]: broad rules and routes, and rules for hosts;
+//! - [`admin_port`]: management answers only on its own port;
 //! - [`api_documentation`]: `/openapi.json` describes what the routes really do;
 //! - [`browsers`]: what web pages of other sites may do;
 //! - [`compression`]: compressed requests and responses;
@@ -28,6 +29,7 @@
 //! - [`live_routes`]: routes that change while the gateway runs.
 
 mod access_rules;
+mod admin_port;
 mod annotated_routes;
 mod api_documentation;
 mod auth_request;

@@ -9,12 +9,12 @@ use super::fixture::{
     TestGateway,
     http_client::{Client, VERSIONS, Version},
 };
-use crate::routes::{Route, TABLE};
+use crate::routes::{ADMIN_TABLE, Route, TABLE};
 
 /// The status of the service behind the routes.
-const SITE: u16 = 418;
+pub(super) const SITE: u16 = 418;
 
-async fn start_site() -> String {
+pub(super) async fn start_site() -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let router = axum::Router::new().fallback(async || axum::http::StatusCode::IM_A_TEAPOT);
@@ -47,9 +47,13 @@ fn bearer(settings: &AuthSettings, scopes: &str) -> String {
     format!("Bearer {}", token.unwrap())
 }
 
-/// Reads only the head of the response, which can be a stream.
+/// Sends a request to the port of a route. Reads only the head of the response, which can be a stream.
 async fn status(gateway: &TestGateway, route: &Route, authorization: &str) -> u16 {
-    let mut client = Client::connect(Version::Http1, gateway.address()).await;
+    let mut client = if ADMIN_TABLE.iter().any(|other| other.path == route.path) {
+        gateway.admin_client().await
+    } else {
+        gateway.client().await
+    };
     let path = route.path.replace(['{', '}'], "");
     let headers = [
         ("authorization", authorization),
@@ -68,7 +72,7 @@ async fn only_a_rule_that_names_an_endpoint_opens_it() {
     let gateway = TestGateway::with_authentication().await;
     let staff = bearer(&gateway.set_access(json!([])), "staff");
     let mut protected = 0;
-    for route in TABLE {
+    for route in TABLE.iter().chain(ADMIN_TABLE) {
         for token in ["", &staff] {
             gateway.set_access(json!([]));
             let expected = status(&gateway, route, token).await;
@@ -111,15 +115,8 @@ async fn a_broad_rule_adds_its_scopes_but_leaves_logins_and_health_checks_open()
     let settings = gateway.set_access(json!([{"path": "/{*rest}", "scopes": ["staff"]}]));
     let [admin, both] =
         ["admin metrics", "admin metrics staff"].map(|scopes| bearer(&settings, scopes));
-    for route in TABLE {
-        let open = [
-            "/auth/",
-            "/login",
-            "/jwks.json",
-            "/healthz",
-            "/readyz",
-            "/operator/metrics",
-        ];
+    for route in TABLE.iter().chain(ADMIN_TABLE) {
+        let open = ["/auth/", "/jwks.json", "/healthz", "/readyz"];
 
         if open.iter().any(|part| route.path.contains(part)) {
             assert!(!is_refusal(status(&gateway, route, "").await), "{route:?}");
@@ -134,12 +131,12 @@ async fn a_broad_rule_adds_its_scopes_but_leaves_logins_and_health_checks_open()
 }
 
 #[tokio::test]
-async fn only_a_route_that_names_login_or_configuration_replaces_its_handler() {
+async fn only_a_route_that_names_the_login_replaces_its_handler() {
     let (gateway, url) = (TestGateway::with_authentication().await, start_site().await);
     gateway.set_access(json!([{"path": "/{*rest}", "public": true}]));
     for route in TABLE {
         let first = route.path.split('/').nth(1).unwrap();
-        let is_reserved = ["healthz", "readyz", "metrics"].contains(&first);
+        let is_reserved = ["healthz", "readyz"].contains(&first);
         let of_sites = [
             "ping",
             "user",
@@ -225,14 +222,19 @@ async fn a_stored_rule_with_a_mistake_allows_nothing_and_still_restricts() {
     let settings = gateway.set_access(json!([
         {"path": "/metrics", "methods": methods, "public": true},
         {"path": "/users", "methods": methods, "scopes": ["staff"]},
-        {"path": "/nacos/{*rest}", "methods": methods, "public": true},
+        {"path": "/v1/config/{*rest}", "methods": methods, "scopes": ["staff"]},
         {"path": "/ping", "methods": methods, "scopes": ["admin"]},
     ]));
     assert_eq!(settings.warnings().len(), 4);
 
     let staff = bearer(&settings, "staff");
-    let mut client = Client::connect(Version::Http1, gateway.address()).await;
-    for path in ["/metrics", "/users", "/nacos/v1/cs/configs", "/ping"] {
+    for (address, path) in [
+        (gateway.address(), "/users"),
+        (gateway.address(), "/ping"),
+        (gateway.admin_address(), "/metrics"),
+        (gateway.admin_address(), "/v1/config/default/shop"),
+    ] {
+        let mut client = Client::connect(Version::Http1, address).await;
         let response = client
             .call_with("GET", path, &[("authorization", &staff)], "")
             .await;

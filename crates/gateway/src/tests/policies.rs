@@ -6,13 +6,11 @@ use std::sync::{
 };
 
 use catena_middleware::Error;
-use catena_registry::config::{Change, ConfigCenter, DocumentName, ExpectedVersion};
-use framework::wait_until;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::fixture::{
-    STEP_TIMEOUT, TestGateway,
+    Gate, Options, TestGateway,
     http_client::{VERSIONS, Version},
 };
 
@@ -145,37 +143,29 @@ async fn full_pool_refuses_requests_at_once() {
 }
 
 #[tokio::test]
-async fn long_polls_leave_their_worker() {
-    let gateway = TestGateway::start().await;
-    let document = DocumentName::new("default", "shop", "main.yaml").unwrap();
-    let change = Change {
-        content: "a: 1\n".into(),
-        ..Change::default()
+async fn long_requests_leave_their_worker() {
+    let routes = |_app: &catena_app::App, gate: &Gate| {
+        let gate = gate.clone();
+        let poll = async move || {
+            let _permit = catena_middleware::long_requests::acquire_permit().unwrap();
+            gate.pass().await;
+        };
+        axum::Router::new().route("/poll", axum::routing::get(poll))
     };
-    let center = ConfigCenter::new(gateway.app.kv());
-    let published = center.publish(&document, change, ExpectedVersion::Absent);
-    published.await.unwrap();
-
-    let path = "/v1/config/default/shop/main.yaml";
-    let policies = json!({"paths": [
-        {"path": "/v1/config/{*rest}", "serve": "pool", "workers": 1, "queue": 0},
-    ]});
-    gateway.set_policies(policies);
+    let options = Options {
+        routes: Some(routes),
+        ..Default::default()
+    };
+    let gateway = TestGateway::start_with(options).await;
+    let policy = json!({"path": "/{*rest}", "serve": "pool", "workers": 1, "queue": 0});
+    gateway.set_policies(json!({"paths": [policy]}));
 
     let mut waiting = gateway.client().await;
-    let request = waiting.request("GET", &format!("{path}?wait=60s&version=1"), &[], "");
-    let poll = tokio::spawn(async move { waiting.try_send(request).await });
-    gateway
-        .wait_for_metric(r#"catena_requests_in_flight{protocol="http"} 1"#)
-        .await;
+    let poll = tokio::spawn(async move { waiting.call("GET", "/poll", None).await });
+    gateway.gate.wait_for_request().await;
 
     let mut client = gateway.client().await;
-    let read = async || {
-        let response = client.call("GET", path, None).await;
-        (response.status == 200).then_some(())
-    };
-    let served = wait_until("another request is served", STEP_TIMEOUT, read);
-    served.await.unwrap();
+    assert_eq!(client.call("GET", "/ping", None).await.status, 200);
     poll.abort();
 }
 

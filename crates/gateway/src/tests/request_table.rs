@@ -445,7 +445,8 @@ async fn health_and_metrics_report_requests() {
         .set("registration", Err("lease lost".to_owned()));
     assert_eq!(client.call("GET", "/readyz", None).await.status, 503);
 
-    let metrics = client.call("GET", "/metrics", None).await.body;
+    let mut admin = gateway.admin_client().await;
+    let metrics = admin.call("GET", "/metrics", None).await.body;
     for line in [
         r#"catena_requests_total{method="GET",protocol="http",route="/trouble/panic",status="500"} 1"#,
         r#"catena_requests_total{method="GET",protocol="http",route="unmatched",status="404"} 1"#,
@@ -472,7 +473,7 @@ async fn panicking_stream_breaks_only_its_response() {
         let mut client = Client::connect(version, gateway.address()).await;
         let request = client.request("GET", "/trouble/stream", &[], "");
         assert!(client.try_send(request).await.is_err(), "{version:?}");
-        let mut other = Client::connect(version, gateway.address()).await;
+        let mut other = Client::connect(version, gateway.admin_address()).await;
         let metrics = other.call("GET", "/metrics", None).await.body;
         assert!(
             metrics.contains("catena_request_panics_total 1\n"),

@@ -3,6 +3,7 @@
 use std::{env, path::Path};
 
 use anyhow::{Context, Result, ensure};
+use catena_app::module::default_admin_port;
 use framework::{RunningTool, Tool, free_port, free_port_range, wait_until};
 
 use super::{
@@ -242,6 +243,10 @@ impl Session {
             if let Some(offset) = port.checked_sub(*client).filter(|offset| *offset < 2) {
                 return Some(own[usize::from(offset)]);
             }
+        }
+        let admin = (0..MEMBERS_MAX).find(|index| default_admin_port(GATEWAY_PORT + index) == port);
+        if let Some(index) = admin {
+            return Some(default_admin_port(gateway + index));
         }
         [(GATEWAY_PORT, gateway), (USER_PORT, user)]
             .into_iter()

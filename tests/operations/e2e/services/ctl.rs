@@ -114,8 +114,9 @@ async fn ctl_svc_lists_watches_and_overrides_instances(f: &Fixture<'_>) -> Resul
 async fn ctl_config_publishes_rolls_back_and_removes_documents(f: &Fixture<'_>) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let endpoints = f.cluster.endpoints();
-    let gateway =
-        Service::start("gateway", &endpoints, dir.path(), &["--gateway-nacos=true"]).await?;
+    let nacos_address = format!("127.0.0.1:{}", framework::free_port());
+    let flags = ["--gateway-nacos-listen", &nacos_address];
+    let gateway = Service::start("gateway", &endpoints, dir.path(), &flags).await?;
     let endpoints = format!("--endpoints={endpoints}");
     let run = |args: &[&str]| catena()?.run(&[&["ctl", "config", &endpoints], args].concat());
     let config = |args: &[&str]| run(args)?.ok();
@@ -164,11 +165,11 @@ async fn ctl_config_publishes_rolls_back_and_removes_documents(f: &Fixture<'_>) 
     }
     ensure!(config(&["ls", "shop"])?.contains("app.toml"));
 
-    let answer = http_get(&gateway.address, "/v1/config/default/shop/app.toml").await?;
+    let answer = http_get(&gateway.admin, "/v1/config/default/shop/app.toml").await?;
     ensure!(answer.status == 200, "{answer:?}");
     ensure!(answer.body.contains("port = 1"), "{answer:?}");
     let nacos = "/nacos/v1/cs/configs?dataId=app.toml&group=shop";
-    let answer = http_get(&gateway.address, nacos).await?;
+    let answer = http_get(&nacos_address, nacos).await?;
     ensure!(answer.body == "port = 1\n", "{answer:?}");
 
     let refused = run(&["rm", "shop", "app.toml", "--expect=2"])?.err()?;
@@ -184,7 +185,7 @@ async fn ctl_config_publishes_rolls_back_and_removes_documents(f: &Fixture<'_>) 
     ensure!(gone.contains("does not exist"), "{gone}");
     ensure!(!config(&["ls", "shop"])?.contains("app.toml"));
     ensure!(config(&["history", "shop", "app.toml"])?.contains("rollback to 1"));
-    let answer = http_get(&gateway.address, "/v1/config/default/shop/app.toml").await?;
+    let answer = http_get(&gateway.admin, "/v1/config/default/shop/app.toml").await?;
     ensure!(answer.status == 404, "{answer:?}");
     let output = config(&["put", "shop", "app.toml", &two])?;
     ensure!(output.contains("version 4 is published"), "{output}");

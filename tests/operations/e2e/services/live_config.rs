@@ -179,7 +179,7 @@ async fn invalid_document_is_rejected_with_the_reason(f: &Fixture<'_>) -> Result
         ensure!(reason.contains(why), "{reason}");
         ensure!(status_for_body(&one, 300).await? == 413);
     }
-    let listeners = http_get(&one.address, "/v1/config/default/gateway/listeners")
+    let listeners = http_get(&one.admin, "/v1/config/default/gateway/listeners")
         .await?
         .body;
     ensure!(listeners.contains(r#""state":"rejected""#), "{listeners}");

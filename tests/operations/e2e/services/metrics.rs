@@ -26,8 +26,9 @@ const INTRODUCTION: &str = "\
 
 <!-- Generated from running services: UPDATE=1 tests/run e2e reference_of_metrics -->
 
-Every service serves these metrics at `/metrics`, in Prometheus's text format. With `--auth`, the request needs the scope `metrics`. A
-metric appears when its feature is in use. The members of the store have [etcd's metrics](../store/etcd.md) on their client ports. The pages
+Every service serves these metrics at `/metrics`, in Prometheus's text format. A gateway serves them on its
+[admin port](../gateway/overview.md#the-admin-port). With `--auth`, the request needs the scope `metrics`. A metric appears when its feature
+is in use. The members of the store have [etcd's metrics](../store/etcd.md) on their client ports. The pages
 of [the mesh](../services/mesh.md) and of [regions](../operations/regions.md) name further metrics.
 
 | metric | type | labels | meaning |
@@ -128,7 +129,7 @@ async fn reference_of_metrics_is_current(f: &Fixture<'_>) -> Result<()> {
         async || {
             let mut text = String::new();
             for service in services {
-                text += &http_get(&service.address, "/metrics").await.ok()?.body;
+                text += &http_get(&service.admin, "/metrics").await.ok()?.body;
             }
             late.iter()
                 .all(|name| text.contains(&format!("catena_{name}{{")))

@@ -84,7 +84,12 @@ async fn wait_until_listed(catena: &Tool, text: &str) -> Result<()> {
 }
 
 /// Starts a gateway that passes `/shop` on to the service `shop`.
-async fn start_gateway(f: &Fixture<'_>, catena: &Tool, dir: &Path) -> Result<Service> {
+async fn start_gateway(
+    f: &Fixture<'_>,
+    catena: &Tool,
+    dir: &Path,
+    flags: &[&str],
+) -> Result<Service> {
     let file = dir.join("routes.yaml");
     fs::write(
         &file,
@@ -94,7 +99,7 @@ async fn start_gateway(f: &Fixture<'_>, catena: &Tool, dir: &Path) -> Result<Ser
     let put = ["ctl", "config", "put", "gateway", "routes.yaml", &file];
     catena.run(&put)?.ok()?;
     let endpoints = f.cluster.endpoints();
-    Service::start_as(catena, "gateway", &endpoints, dir, &["--gateway-nacos"]).await
+    Service::start_as(catena, "gateway", &endpoints, dir, flags).await
 }
 
 async fn wait_for_status(gateway: &Service, status: u16) -> Result<()> {
@@ -120,7 +125,7 @@ async fn register(catena: &Tool, shop: &Shop, flag: &str, script: &str) -> Resul
 
 async fn registered_program_gets_requests_only_while_it_is_healthy(f: &Fixture<'_>) -> Result<()> {
     let (catena, dir) = (catena_in(f, "healthy")?, tempfile::tempdir()?);
-    let gateway = start_gateway(f, &catena, dir.path()).await?;
+    let gateway = start_gateway(f, &catena, dir.path(), &[]).await?;
     let shop = Shop::start().await?;
     let url = shop.url_flag();
     let running = catena.spawn(&[
@@ -244,12 +249,14 @@ async fn store_may_start_after_register(_f: &Fixture<'_>) -> Result<()> {
 
 async fn gateway_routes_to_an_instance_of_a_nacos_client(f: &Fixture<'_>) -> Result<()> {
     let (catena, dir) = (catena_in(f, "nacos")?, tempfile::tempdir()?);
-    let gateway = start_gateway(f, &catena, dir.path()).await?;
+    let nacos = format!("127.0.0.1:{}", framework::free_port());
+    let flags = ["--gateway-nacos-listen", &nacos];
+    let gateway = start_gateway(f, &catena, dir.path(), &flags).await?;
     let shop = Shop::start().await?;
     let port = shop.port;
     let instance = format!("/nacos/v1/ns/instance?serviceName=Shop&ip=127.0.0.1&port={port}");
     for (method, status) in [("POST", 200), ("DELETE", 503)] {
-        let response = http_request(&gateway.address, method, &instance, "").await?;
+        let response = http_request(&nacos, method, &instance, "").await?;
         ensure!(response.body == "ok", "{response:?}");
         let listed = instances(&catena)?;
         ensure!(

@@ -22,6 +22,8 @@ pub(crate) fn catena() -> Result<Tool> {
 pub(crate) struct Service {
     pub(crate) running: RunningTool,
     pub(crate) address: String,
+    /// The address with the metrics: the admin port of a gateway, or else `address`.
+    pub(crate) admin: String,
 }
 
 impl Service {
@@ -62,14 +64,23 @@ impl Service {
             "grpc://"
         };
 
-        let begin = format!("{name} ");
-        let table = running.wait_for_output(&begin).await?;
-        let line = table.lines().find(|line| line.starts_with(&begin));
-        let address = line
-            .and_then(|line| line.split_whitespace().nth(1)?.strip_prefix(scheme))
-            .with_context(|| format!("no address in {table}"))?
-            .to_owned();
-        Ok(Self { running, address })
+        let address_in_row = async |row: &str| -> Result<String> {
+            let table = running.wait_for_output(&format!("\n{row} ")).await?;
+            let line = table
+                .lines()
+                .find(|line| line.starts_with(&format!("{row} ")));
+            let address =
+                line.and_then(|line| line.split_whitespace().nth(1)?.strip_prefix(scheme));
+            let address = address.with_context(|| format!("no address in {table}"))?;
+            Ok(address.to_owned())
+        };
+        let address = address_in_row(name).await?;
+        let admin = address_in_row(if name == "gateway" { "admin" } else { name }).await?;
+        Ok(Self {
+            running,
+            address,
+            admin,
+        })
     }
 
     pub(crate) async fn wait_ready(&self) -> Result<()> {

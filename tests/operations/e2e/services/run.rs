@@ -38,7 +38,7 @@ async fn gateway_discovers_user_services(f: &Fixture<'_>) -> Result<()> {
     let metrics = http_get(&first.address, "/metrics").await?.body;
     let state = r#"catena_registration_state{service="user",id="first",state="registered"} 1"#;
     ensure!(metrics.contains(state), "{metrics}");
-    let metrics = http_get(&gateway.address, "/metrics").await?.body;
+    let metrics = http_get(&gateway.admin, "/metrics").await?.body;
     let known = r#"catena_discovery_instances{service="user"} 1"#;
     ensure!(metrics.contains(known), "{metrics}");
 
@@ -70,7 +70,7 @@ async fn wait_for_instances(gateway: &Service, count: usize) -> Result<()> {
         &format!("{count} instances are known"),
         STEP_TIMEOUT,
         async || {
-            let metrics = http_get(&gateway.address, "/metrics").await.ok()?.body;
+            let metrics = http_get(&gateway.admin, "/metrics").await.ok()?.body;
             metrics.contains(&line).then_some(())
         },
     )

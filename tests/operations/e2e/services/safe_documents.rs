@@ -49,7 +49,7 @@ async fn mistakes_are_refused_with_the_reason(f: &Fixture<'_>) -> Result<()> {
     let gateway = operator.start("gateway", &[]).await?;
     let url = format!(
         "http://{}/v1/config/default/gateway/app.yaml",
-        gateway.address
+        gateway.admin
     );
     let typo = r#"{"content":"gateway: { rotes: [] }"}"#;
     let headers = ["-Hcontent-type: application/json", "-Hif-none-match: *"];

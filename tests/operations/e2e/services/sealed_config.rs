@@ -110,7 +110,7 @@ async fn sealed_values_open_only_with_their_key(f: &Fixture<'_>) -> Result<()> {
     ensure!(shown.contains(&format!("enc:v1:{id}:***")), "{shown}");
     for path in ["", "/history/1", "/diff?from=1&to=3"] {
         let path = format!("/v1/config/default/gateway/app.toml{path}");
-        let answer = http_get(&by_file.address, &path).await?;
+        let answer = http_get(&by_file.admin, &path).await?;
         ensure!(answer.status == 200, "{answer:?}");
         shown.push_str(&answer.body);
     }

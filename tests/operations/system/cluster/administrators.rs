@@ -181,7 +181,7 @@ fn read_shared_secrets(site: &Site) -> Result<Vec<String>> {
 /// Requests with the present tokens and secrets. Each prints its status.
 fn calls_with_copies(site: &Site) -> Result<Vec<String>> {
     let curl = format!("{CURL} -o /dev/null -w '%{{http_code}}'");
-    let document = "https://10.0.0.2:8080/v1/config/default/gateway/routes.yaml";
+    let document = "https://10.0.0.2:9580/v1/config/default/gateway/routes.yaml";
     let mut calls = vec![
         format!("{curl} --oauth2-bearer $(cat stolen/token) {document}"),
         format!(

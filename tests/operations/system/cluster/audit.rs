@@ -74,7 +74,7 @@ async fn services_name_their_accounts(site: &Site) -> Result<()> {
     site.succeeds(&format!(
         "echo 'a: {SECRET}' | catena ctl config put a b.yaml -"
     ))?;
-    let delete = format!("-X DELETE -H 'if-match: *' https://10.0.0.2:8080{path}");
+    let delete = format!("-X DELETE -H 'if-match: *' https://10.0.0.2:9580{path}");
     site.prints(&format!("{reader} {delete}"), "error: 403")?;
     site.succeeds(&format!("{admin} {delete}"))?;
     finds(site, path, &["ann", "DELETE", "refused"]).await?;

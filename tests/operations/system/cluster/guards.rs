@@ -11,8 +11,8 @@ use super::{
 };
 
 /// The ports of the machine 10.0.0.3, which has the orders.
-const PORTS: [u16; 12] = [
-    2379, 2380, 2390, 2391, 2392, 2393, 2394, 4318, 8080, 9000, 50051, 50061,
+const PORTS: [u16; 13] = [
+    2379, 2380, 2390, 2391, 2392, 2393, 2394, 4318, 8080, 9000, 9580, 50051, 50061,
 ];
 
 const CERTIFICATES_PAGE: &str = include_str!("../../../../docs/operations/certificates.md");

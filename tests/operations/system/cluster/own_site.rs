@@ -3,6 +3,7 @@
 use std::{fs, io::Write};
 
 use anyhow::{Context, Result, ensure};
+use framework::programs::Nginx;
 
 use super::site::{Site, blocks_of};
 use crate::{
@@ -86,6 +87,8 @@ pub(super) async fn follow(site: &Site) -> Result<()> {
     })
     .await?;
 
+    no_management_answers_through_nginx(site).await?;
+
     let output = site.run(&format!("{AS_VISITOR} {}", script_command("own_site.js")?))?;
     ensure!(output.stdout.contains("script: passed"), "{output:?}");
     ensure!(pebble.orders() == 2, "{}", pebble.process.output());
@@ -99,4 +102,61 @@ pub(super) async fn follow(site: &Site) -> Result<()> {
     ))?
     .ok()
     .map(drop)
+}
+
+/// G8. A plain `proxy_pass` adds no header, and the requests even have an administrator's token.
+async fn no_management_answers_through_nginx(site: &Site) -> Result<()> {
+    let upstream = format!(
+        "location / {{ proxy_pass https://{}; proxy_set_header Host $host; \
+         proxy_ssl_server_name on; proxy_ssl_name $host; }}",
+        address(1)
+    );
+    let nginx = Nginx::start(&Nginx::find()?, &upstream).await?;
+    let token = site.succeeds("catena ctl auth token root --scope admin,metrics")?;
+    let curl = format!(
+        "curl -sS -w '\\n%{{http_code}}' --oauth2-bearer {}",
+        token.trim()
+    );
+    let visit = |host: &str, path: &str, flags: &str| {
+        site.succeeds(&format!(
+            "{curl} -H host:{host} {flags} 'http://{}{path}'",
+            nginx.address()
+        ))
+    };
+
+    let products = visit("api.example.com", "/products", "")?;
+    ensure!(products.contains("coffee"), "{products}");
+    let page = visit("shop.example.com", "/cart", "")?;
+    ensure!(page.ends_with("\n200"), "{page}");
+
+    let routes = "/v1/config/default/gateway/routes.yaml";
+    let publish = r#"-X PUT -H 'if-match: *' --json '{"content":"gateway: {routes: []}"}'"#;
+    for (path, flags, on_admin_port) in [
+        (routes, "", Some("shop.example.com")),
+        (routes, publish, None),
+        ("/v1/prometheus/targets", "", Some("catalog")),
+        ("/metrics", "", Some("catena_requests_total")),
+        (
+            "/nacos/v1/cs/configs?dataId=routes.yaml&group=gateway",
+            "",
+            None,
+        ),
+    ] {
+        let response = visit("api.example.com", path, flags)?;
+        ensure!(response.ends_with("\n404"), "{path}: {response}");
+
+        // The application's own page answers the paths that it does not know.
+        let response = visit("shop.example.com", path, flags)?;
+        let is_refused = response.ends_with("\n404") || response.ends_with("\n405");
+        ensure!(is_refused || response == page, "{path}: {response}");
+
+        if let Some(text) = on_admin_port {
+            let direct =
+                format!("--cacert catena-cluster/admin/ca.pem https://10.0.0.1:1943{path}");
+            site.wait_for_text(&format!("{curl} {direct}"), text)
+                .await?;
+            site.prints(&format!("curl -sS {direct}"), "TOKEN_MISSING")?;
+        }
+    }
+    Ok(())
 }

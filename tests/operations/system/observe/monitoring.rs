@@ -78,7 +78,7 @@ async fn prometheus_discovers_all_instances(chain: &mut Chain) -> Result<()> {
         let put = format!("etcdctl --endpoints {endpoints} put {key} {member}");
         chain.catena(&put).await?.ok()?;
     }
-    let (file, gateway) = (chain.path("prometheus.yml"), &chain.gateway.address);
+    let (file, gateway) = (chain.path("prometheus.yml"), chain.gateway.admin_address());
     let discovery = format!("[{{url: 'http://{gateway}/v1/prometheus/targets'}}]");
     fs::write(
         &file,

@@ -291,7 +291,7 @@ async fn a_collector_that_hangs_fails_no_request(chain: &mut Chain) -> Result<()
 
     poll("spans are dropped", async || {
         assert_eq!(chain.gateway.get("/products").await.ok()?.status, 200);
-        let metrics = http_get(&chain.gateway.address, "/metrics")
+        let metrics = http_get(&chain.gateway.admin_address(), "/metrics")
             .await
             .ok()?
             .body;

@@ -224,6 +224,7 @@ fn run_pod(
 
     let args = arguments(chain, container).replace("0.0.0.0:", "127.0.0.1:");
     let args = args.replace("127.0.0.1:8080", &format!("127.0.0.1:{port}"));
+    let args = args.replace("127.0.0.1:9580", "127.0.0.1:0");
     let mut args = Vec::from_iter(args.split(' ').filter(|it| !it.starts_with("--endpoints")));
     args.extend(match name {
         "catena-collector" => Some("--collector-resolution=200ms"),

@@ -191,7 +191,7 @@ async fn gateway_stops_calling_killed_instances() {
     )
     .await
     .unwrap();
-    let text = client.call("GET", "/metrics", None).await.body;
+    let text = deployment.metrics();
     for line in [
         "catena_channel_instances{service=\"user\"} 2",
         "catena_discovery_instances{service=\"user\"} 2",

@@ -8,25 +8,20 @@ use axum::{
     body::Body,
     http::{Request, Response},
 };
+use catena_app::{ProcessState, Service};
 use catena_client::{
     Kv,
     pb::TxnRequest,
     request::{self, Operation},
 };
-use catena_gateway::{Gateway, GatewayOptions, UserClient, config_api, nacos};
-use catena_middleware::{
-    Health, Outbound, RouteLimits,
-    admit::{body::BodyLimits, host::Hosts},
-    chain::ChainService,
-    observe::RequestMetrics,
-};
+use catena_gateway::{admin, nacos};
+use catena_middleware::{Health, chain::ChainService, observe::RequestMetrics};
 use catena_registry::config::{ConfigCenter, DocumentName, ExpectedVersion};
 use catena_telemetry::metrics::Registry;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Endpoint;
 use tower::ServiceExt;
 
 use crate::{
@@ -65,25 +60,16 @@ pub(crate) struct Api {
     pub(crate) name: DocumentName,
 }
 
-/// A gateway with additional routes. Its user service does not exist and is never called.
-pub(crate) fn gateway(more: Router) -> Result<ChainService<Router>> {
+/// The routes of the configuration API or of Nacos, behind the middleware of their ports.
+pub(crate) fn gateway(routes: Router) -> Result<ChainService<Router>> {
     let registry = Arc::new(Registry::new()?);
     let metrics = Arc::new(RequestMetrics::register(&registry)?);
-    let nobody = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
-    let gateway = Gateway::new(GatewayOptions {
-        users: UserClient::remote(Outbound::default().transport(nobody)),
-        more,
-        hosts: Hosts::Loopback(Vec::new()),
-        body: BodyLimits::default(),
-        limits: RouteLimits {
-            prefixes: vec![(config_api::PREFIX, None), (nacos::PREFIX, None)],
-            ..RouteLimits::default()
-        },
-        health: Health::new(),
-        registry,
-        metrics,
-    });
-    Ok(gateway.app())
+    let service = Service::new("gateway")
+        .http(routes)
+        .forms_below(nacos::PREFIX)
+        .without_time_limit(nacos::PREFIX)
+        .without_time_limit(admin::CONFIG_PREFIX);
+    Ok(service.into_chained(&ProcessState::new(Health::new(), registry, metrics))?)
 }
 
 impl Api {
@@ -96,7 +82,7 @@ impl Api {
         let center = ConfigCenter::new(kv);
         let closing = CancellationToken::new();
         Ok(Self {
-            gateway: gateway(config_api::router(center.clone(), closing.clone()))?,
+            gateway: gateway(admin::config_router(center.clone(), closing.clone()))?,
             center,
             closing,
             app: format!("/v1/config/{}/user", fixture.namespace()),

@@ -32,7 +32,11 @@ pub(crate) fn routes(
     closing: &CancellationToken,
 ) -> Result<ChainService<Router>> {
     let center = ConfigCenter::new(fixture.kv.clone());
-    gateway(nacos::router(center, fixture.namespace(), closing.clone()))
+    gateway(nacos::unguarded_config_router(
+        center,
+        fixture.namespace(),
+        closing.clone(),
+    ))
 }
 
 async fn deleted_document_continues_its_version_numbers(fixture: &Fixture) -> Result<()> {

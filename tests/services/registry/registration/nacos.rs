@@ -52,7 +52,7 @@ impl Gateway {
         // The language applies to the whole process; this is the default of the library.
         let settings = Settings::new("gateway").language(Language::Chinese);
         let app = App::with_store(fixture.kv.clone(), settings.namespace(fixture.namespace()))?;
-        let routes = gateway(nacos::naming_router(&app))?;
+        let routes = gateway(nacos::unguarded_naming_router(&app))?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let serving = serve(listener, routes, ConnectionLimits::HTTP)?;
         Ok(Self {

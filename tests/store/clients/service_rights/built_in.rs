@@ -121,8 +121,17 @@ pub(super) async fn built_in_services_do_their_jobs(target: Target) -> Result<()
 
     let address = format!("127.0.0.1:{}", free_port());
     let listen = format!("--gateway-listen={address}");
+    let [admin, nacos] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    let flags = [
+        &auth,
+        &listen,
+        "--gateway-admin-listen",
+        &admin,
+        "--gateway-nacos-listen",
+        &nacos,
+    ];
     let services = [
-        run(&store, "gateway", &[&auth, &listen, "--gateway-nacos"])?,
+        run(&store, "gateway", &flags)?,
         run(
             &store,
             "user",
@@ -138,7 +147,7 @@ pub(super) async fn built_in_services_do_their_jobs(target: Target) -> Result<()
             &["--auth=store", "--chat-listen=127.0.0.1:0"],
         )?,
     ];
-    let used = use_services(&store, address).await;
+    let used = use_services(&store, address, admin, nacos).await;
     // Background tasks only log their errors.
     for service in &services {
         let log = service.output();
@@ -189,7 +198,7 @@ pub(super) async fn sql_users_need_no_right_for_their_highest_id(target: Target)
     .await
 }
 
-async fn use_services(store: &Store, address: String) -> Result<()> {
+async fn use_services(store: &Store, address: String, admin: String, nacos: String) -> Result<()> {
     for service in ["user", "chat"] {
         store
             .wait_for_key(&format!("/registry/v1/default/{service}/"), "\"up\"")
@@ -204,6 +213,10 @@ async fn use_services(store: &Store, address: String) -> Result<()> {
     let tokens = client.expect(200, "POST /auth/login", &[], &login).await?;
     let token = tokens["access_token"].as_str().context("no token")?;
     client.authorization = format!("Bearer {token}");
+    let [admin, nacos] = [admin, nacos].map(|address| Client {
+        address,
+        authorization: client.authorization.clone(),
+    });
 
     use_users(&client).await?;
     wait_until("a chat message is delivered", STEP_TIMEOUT, async || {
@@ -215,7 +228,7 @@ async fn use_services(store: &Store, address: String) -> Result<()> {
         .await?;
 
     let publish = "PUT /v1/config/default/user/a.json";
-    let published = client
+    let published = admin
         .send(
             publish,
             &[("if-none-match", "*")],
@@ -226,8 +239,8 @@ async fn use_services(store: &Store, address: String) -> Result<()> {
     store
         .wait_for_key("/config-listener/v1/default/user/", "a.json")
         .await?;
-    client.get(200, "/v1/config/default/user/listeners").await?;
-    client
+    admin.get(200, "/v1/config/default/user/listeners").await?;
+    admin
         .get(200, "/v1/config/default/user/a.json/history")
         .await?;
 
@@ -246,8 +259,8 @@ async fn use_services(store: &Store, address: String) -> Result<()> {
 
     store.grant("gateway --nacos")?;
     let register = "POST /nacos/v1/ns/instance?serviceName=shop&ip=127.0.0.1&port=1";
-    client.expect(200, register, &[], &Value::Null).await?;
-    client
+    nacos.expect(200, register, &[], &Value::Null).await?;
+    nacos
         .get(200, "/nacos/v1/ns/service/list?pageNo=1&pageSize=9")
         .await?;
 

@@ -47,7 +47,10 @@ fn member(values: &SettingValues) -> ServerConfig {
 #[test]
 fn all_defaults_are_valid() {
     // `auth` is off by default, but no value turns it off.
-    for setting in all_settings().iter().filter(|it| it.name != "auth") {
+    for setting in all_settings()
+        .iter()
+        .filter(|it| it.name != "auth" && !it.key.is_refused)
+    {
         let mut values = all_settings();
         values.set(
             &setting.name,
@@ -281,7 +284,10 @@ fn every_list_takes_repeated_flags_and_a_single_value() {
 
 #[test]
 fn every_boolean_takes_its_value_before_the_services() {
-    for setting in all_settings().iter().filter(|it| it.key.value == "BOOL") {
+    for setting in all_settings()
+        .iter()
+        .filter(|it| it.key.value == "BOOL" && !it.key.is_refused)
+    {
         for (value, expected) in [
             (" false", "false"),
             (" On", "true"),
@@ -328,4 +334,35 @@ fn second_url_for_a_single_one_gives_a_warning() {
     let line = "--collector-webhook http://a --collector-webhook http://b";
     let expected = "--collector-webhook takes one value, so only the last one has an effect";
     assert_eq!(read(line, "", &[]).unwrap().values.warnings(), [expected]);
+}
+
+#[test]
+fn nacos_on_the_public_port_is_refused_from_every_source() {
+    for (line, file, variables) in [
+        ("gateway --gateway-nacos", "", &[][..]),
+        ("gateway --gateway-nacos=false", "", &[]),
+        ("gateway", "gateway.nacos = true", &[]),
+        ("gateway", "", &[("CATENA_GATEWAY_NACOS", "true")]),
+    ] {
+        let values = read(line, file, variables).unwrap();
+        let error = values.settings().err().unwrap().to_string();
+        assert!(error.contains("set --gateway-nacos-listen"), "{error}");
+    }
+}
+
+#[test]
+fn admin_port_needs_authentication_beyond_loopback() {
+    let check = |flags: &str| {
+        let line = format!("gateway --gateway-admin-listen {flags}");
+        read(&line, "", &[]).unwrap().settings().map(drop)
+    };
+    check("127.0.0.1:7000").unwrap();
+    check(":7000 --insecure").unwrap();
+    check(":7000 --auth store").unwrap();
+
+    let error = check(":7000").unwrap_err().to_string();
+    assert!(
+        error.contains("set --gateway-admin-listen to a loopback"),
+        "{error}"
+    );
 }

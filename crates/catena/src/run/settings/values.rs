@@ -345,7 +345,7 @@ impl SettingValues {
 
     /// Name, value and source of every setting, for `catena config explain`.
     pub(crate) fn explain(&self) -> Vec<[String; 3]> {
-        let settings = self.values.iter();
+        let settings = self.values.iter().filter(|setting| !setting.key.is_refused);
         let rows = settings.map(|setting| {
             [
                 setting.name.clone(),

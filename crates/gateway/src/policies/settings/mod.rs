@@ -210,7 +210,7 @@ mod tests {
             {"path": "/users/{id}", "limits": ["2/s"]},
             {"path": "/ping", "methods": ["ALL"], "limits": ["1/s"]},
             {"path": "/users/<id>", "methods": ["DELTE"]},
-            {"path": "/metrics", "limits": ["1/s"]},
+            {"path": "/readyz", "limits": ["1/s"]},
             {"path": "/healthz"},
         ]}));
 

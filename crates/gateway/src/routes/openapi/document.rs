@@ -89,7 +89,11 @@ static IDEMPOTENCY_ERRORS: &[&Reason] = &[
 ];
 
 /// Describes the routes of these groups, and the annotated routes.
-pub(super) fn document(groups: &[Group], annotated: &AnnotatedRoutes) -> Value {
+pub(super) fn document(
+    groups: &[Group],
+    has_authentication: bool,
+    annotated: &AnnotatedRoutes,
+) -> Value {
     let mut paths: BTreeMap<String, Map<String, Value>> = BTreeMap::new();
     for route in DOCUMENTED
         .iter()
@@ -98,17 +102,12 @@ pub(super) fn document(groups: &[Group], annotated: &AnnotatedRoutes) -> Value {
         let operations = paths.entry(route.path.to_owned()).or_default();
         operations.insert(
             route.method.to_ascii_lowercase(),
-            operation(route, has_authentication(groups)),
+            operation(route, has_authentication),
         );
     }
 
     let mut schemas = Schemas::default();
-    annotated::describe(
-        annotated,
-        has_authentication(groups),
-        &mut paths,
-        &mut schemas,
-    );
+    annotated::describe(annotated, has_authentication, &mut paths, &mut schemas);
 
     let mut schemas = schemas.finish();
     schemas.insert("Error".to_owned(), error());
@@ -116,7 +115,7 @@ pub(super) fn document(groups: &[Group], annotated: &AnnotatedRoutes) -> Value {
         "schemas": schemas,
         "responses": common_responses()
     });
-    if has_authentication(groups) {
+    if has_authentication {
         let token = json!({"type": "http", "scheme": "bearer", "bearerFormat": "JWT"});
         components["securitySchemes"] = json!({ "token": token });
     }
@@ -133,11 +132,6 @@ pub(super) fn document(groups: &[Group], annotated: &AnnotatedRoutes) -> Value {
         "paths": paths,
         "components": components
     })
-}
-
-/// The routes for logins exist only with authentication.
-fn has_authentication(groups: &[Group]) -> bool {
-    groups.contains(&Group::Login)
 }
 
 pub(super) fn described_parameter(parameter: &Parameter) -> Value {
@@ -203,13 +197,13 @@ fn responses(route: &DocumentedRoute, access: &Access) -> Value {
         .parameters
         .iter()
         .any(|parameter| parameter.location == "query");
-    if has_query || matches!(route.body, Some(Content::Form(_))) {
+    if has_query {
         errors.extend(QUERY_ERRORS);
     }
 
     match route.group {
         Group::Users => errors.extend(SERVICE_ERRORS),
-        Group::Config | Group::Nacos | Group::Jobs => errors.extend(STORE_ERRORS),
+        Group::Config | Group::Metrics | Group::Jobs => errors.extend(STORE_ERRORS),
         Group::Process | Group::Documentation | Group::Chat | Group::Login => {}
     }
 
@@ -276,7 +270,6 @@ fn content(content: Content, status: u16) -> Value {
     let (kind, schema) = match content {
         Content::Data(schema) => ("application/json", envelope(status, schema())),
         Content::Json(schema) => ("application/json", schema()),
-        Content::Form(schema) => ("application/x-www-form-urlencoded", schema()),
         Content::Text(kind) => (kind, text()),
     };
     json!({ kind: { "schema": schema } })
@@ -341,11 +334,15 @@ mod tests {
         Group::Jobs,
         Group::Config,
         Group::Login,
-        Group::Nacos,
+        Group::Metrics,
     ];
 
     fn document(groups: &[Group]) -> Value {
-        super::document(groups, &AnnotatedRoutes::default())
+        super::document(
+            groups,
+            groups.contains(&Group::Login),
+            &AnnotatedRoutes::default(),
+        )
     }
 
     #[test]

@@ -8,5 +8,5 @@ mod document;
 mod messages;
 mod page;
 
-pub(crate) use page::router_of;
+pub(crate) use page::{admin_router, router_of};
 pub use page::{router, router_with};

@@ -35,10 +35,28 @@ fn build(groups: &[Group], annotated: Arc<ArcSwap<AnnotatedRoutes>>) -> Router {
     router_of([&ALWAYS[..], groups].concat(), annotated)
 }
 
-/// Describes exactly these groups.
+/// Describes exactly these groups of the public port.
 pub(crate) fn router_of(groups: Vec<Group>, annotated: Arc<ArcSwap<AnnotatedRoutes>>) -> Router {
+    // The routes for logins exist only with authentication.
+    let has_authentication = groups.contains(&Group::Login);
+    describe(groups, has_authentication, annotated)
+}
+
+/// Describes exactly these groups of the admin port.
+pub(crate) fn admin_router(groups: Vec<Group>, has_authentication: bool) -> Router {
+    describe(groups, has_authentication, Arc::default())
+}
+
+fn describe(
+    groups: Vec<Group>,
+    has_authentication: bool,
+    annotated: Arc<ArcSwap<AnnotatedRoutes>>,
+) -> Router {
     // The first request creates the document, so it has the routes that were added in the meantime.
-    let create = move || Bytes::from(document(&groups, &annotated.load()).to_string());
+    let create = move || {
+        let document = document(&groups, has_authentication, &annotated.load());
+        Bytes::from(document.to_string())
+    };
     let document = Arc::new(LazyLock::new(create));
     let openapi = async move || {
         let json = [(header::CONTENT_TYPE, "application/json")];

@@ -7,7 +7,6 @@ use std::{
     sync::Arc,
 };
 
-use catena_app::auth::is_broad;
 use catena_middleware::path::{CheckedRules, ListedRule, ScopeIndex};
 use catena_util::de::invalid;
 use http::HeaderName;
@@ -86,20 +85,6 @@ impl RoutingSettings {
             (route.folder()?.fallback.is_some() && path.ends_with('/'))
                 .then_some((route.position, path))
         })
-    }
-
-    /// The position of a restriction that matches one of the gateway's own paths, but is too broad to
-    /// apply to it.
-    pub(crate) fn fails_to_restrict(&self, path: &str) -> Option<usize> {
-        let is_taken = self.routes.iter().any(|route| {
-            route.path.matches(path)
-                && !is_broad(&route.path)
-                && route.conditions == Conditions::default()
-        });
-        let mut routes = self.routes.iter();
-        let found =
-            routes.find(|route| !is_taken && route.is_restriction() && route.path.matches(path));
-        found.map(|route| route.position)
     }
 
     /// The positions of the routes whose folders cannot be served now, each with the cause.

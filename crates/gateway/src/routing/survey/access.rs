@@ -7,7 +7,10 @@ use catena_app::{
 use catena_middleware::Result;
 use http::Request;
 
-use crate::{access::with_defaults, routing::RouteSettings};
+use crate::{
+    access::{with_admin_defaults, with_defaults},
+    routing::RouteSettings,
+};
 
 /// Who may send a request to a gateway, and why. `route` is the configured route that gets the request.
 /// `built_in_method` is the gRPC method, `package.Service/Method`, whose annotation matches instead.
@@ -41,10 +44,17 @@ pub fn explain_access(
         required.add(&["admin".to_owned()], &"the service");
     } else if built_in_method.is_some() && !required.needs_token {
         required.explain(|| "the service requires a token if it acts for a user".to_owned());
-    } else if route.is_none() && path.starts_with(catena_nacos::PREFIX) && required.needs_token {
-        required.explain(|| {
-            "within a namespace, its scope nacos:… or nacos-read:… replaces the default".to_owned()
-        });
     }
+    Ok(required)
+}
+
+/// Who may send a request to the admin port, and why.
+pub(super) fn explain_admin_access(
+    request: &Request<()>,
+    settings: &AuthSettings,
+) -> Result<Requirement> {
+    let mut required = Requirement::with_reasons();
+    let own = with_admin_defaults(AccessRules::new());
+    required.add_request(request, Some(settings), &own, &common_access())?;
     Ok(required)
 }

@@ -16,9 +16,9 @@ use catena_middleware::{
 };
 use http::{Method, Request, StatusCode, header};
 
-use super::{ListedRoute, RouteState, Survey, setup::BuiltIn};
+use super::{ListedRoute, RouteState, Survey, access::explain_admin_access, setup::BuiltIn};
 use crate::{
-    endpoints::{RESERVED_PATHS, matches},
+    endpoints::{ADMIN_TABLE, RESERVED_PATHS, matches},
     routing::{
         RouteSettings,
         decision::{Choice, Sender},
@@ -297,7 +297,7 @@ impl Survey {
                 .iter()
                 .filter_map(|route| route.row.methods.parse().ok());
             return match Vec::from_iter(methods) {
-                methods if methods.is_empty() => Outcome::refused(404, "ROUTE_NOT_FOUND"),
+                methods if methods.is_empty() => self.not_found(request, explanation),
                 methods => other_methods(method, &methods),
             };
         };
@@ -321,6 +321,20 @@ impl Survey {
             }
             Err(error) => Outcome::of(&error),
         }
+    }
+
+    /// The outcome of a request without a route on the public port.
+    fn not_found(&self, request: &Request<()>, explanation: &mut Explanation) -> Outcome {
+        let path = request.uri().path();
+        if !ADMIN_TABLE.iter().any(|route| matches(route.path, path)) {
+            return Outcome::refused(404, "ROUTE_NOT_FOUND");
+        }
+
+        let auth = self.setup.auth.as_ref();
+        if let Some(Ok(token)) = auth.map(|auth| explain_admin_access(request, auth)) {
+            explanation.add("admin port", format!("open to {token}"));
+        }
+        Outcome::refused(404, "ROUTE_NOT_FOUND: only the admin port serves this path")
     }
 
     /// Adds the access rules and the policies. Returns the conditions under which they let a request pass.

@@ -14,11 +14,7 @@ use crate::{
 };
 
 /// The beginnings of paths that the gateway serves only with a flag.
-const FLAGS: [(&str, &str); 3] = [
-    ("/nacos/", "--gateway-nacos"),
-    ("/auth/", "--auth"),
-    ("/.well-known/", "--auth"),
-];
+const FLAGS: [(&str, &str); 2] = [("/auth/", "--auth"), ("/.well-known/", "--auth")];
 
 /// The flags of the gateways, as far as another process can know them.
 #[derive(Default)]
@@ -48,16 +44,12 @@ impl Setup {
         offered: &[&'static dyn Module],
         auth: Option<AuthSettings>,
     ) -> Self {
-        let mut served = vec![
-            Group::Config,
+        let served = vec![
             Group::Login,
             Group::Process,
             Group::Documentation,
             Group::Jobs,
         ];
-        if values.is_on("gateway.nacos") {
-            served.push(Group::Nacos);
-        }
 
         let folders = catena_text::list(values.text("gateway.folders"));
         Self {
@@ -88,13 +80,14 @@ fn row(method: &str, path: &str, target: String) -> RouteRow {
     }
 }
 
-/// The routes that the gateway has handlers for.
+/// The routes that the gateway has handlers for on its public port.
 fn own_routes(offered: &[&'static dyn Module]) -> impl Iterator<Item = BuiltIn> {
     DOCUMENTED.iter().filter_map(|route| {
         let find = |name| offered.iter().find(|module| module.name() == name);
         let service = match route.group {
             Group::Users => Some(find("user")?.registered_name()),
             Group::Chat => Some(find("chat")?.registered_name()),
+            group if group.is_management() => return None,
             _ => None,
         };
 

@@ -220,7 +220,7 @@ impl Run<'_> {
     fn tokens_get(&self, names: &[String], status: &str) -> Result<()> {
         for name in names {
             let flags = format!("--oauth2-bearer $(cat {name}.token)");
-            self.all_machines_answer(&flags, ":8080/v1/config/default/shop/app.yaml", status)?;
+            self.all_machines_answer(&flags, ":9580/v1/config/default/shop/app.yaml", status)?;
         }
         Ok(())
     }
