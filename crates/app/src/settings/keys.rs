@@ -209,7 +209,9 @@ static PROCESS: [Field; 28] = [
             "trusted-proxies",
             "NETWORKS",
             "Addresses and networks of the proxies whose X-Forwarded-For has the client's \
-             address, separated by commas, such as 127.0.0.1,10.0.0.0/8; none trusts no proxy",
+             address, separated by commas, such as 127.0.0.1,10.0.0.0/8; none says that there is \
+             no proxy. If it is not set, no proxy is trusted, and `allow` and `deny` refuse the \
+             requests that a private address sends with proxy headers",
         )
         .parse(|text| text.parse::<TrustedProxies>().map(|_| text.to_owned())),
         get: |_| String::new(),

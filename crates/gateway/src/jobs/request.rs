@@ -1,6 +1,6 @@
 //! [`JobRequest`]: the request of a job, as it is stored.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -8,8 +8,11 @@ use catena_app::auth::SavedIdentity;
 use catena_middleware::{
     RequestContext,
     chain::RouteRules,
-    client_address::{TrustedProxy, connection_address},
+    client_address::{
+        TrustedProxy, UnknownClient, connection_address, is_proxy_header, known_client,
+    },
     error::{Error, Result},
+    headers::remove_named,
     observe::Peer,
     serve::OverTls,
 };
@@ -101,7 +104,36 @@ struct Connection {
     peer: Option<SocketAddr>,
     #[serde(default)]
     is_trusted_proxy: bool,
+    /// `None` if the client is unknown, and in the jobs of 0.7.0.
+    #[serde(default)]
+    client: Option<IpAddr>,
     is_over_tls: bool,
+}
+
+impl Connection {
+    /// Leaves in a request what the middleware had found out about its connection.
+    fn restore(self, request: &mut Request<Body>) {
+        // 0.7.0 has stored the proxy headers of any peer.
+        if !self.is_trusted_proxy {
+            remove_named(request.headers_mut(), is_proxy_header);
+        }
+
+        let extensions = request.extensions_mut();
+        if let Some(peer) = self.peer {
+            extensions.insert(Peer(peer));
+            if self.is_trusted_proxy {
+                extensions.insert(TrustedProxy(peer));
+            }
+        }
+        if let Some(client) = self.client {
+            extensions.insert(Peer(SocketAddr::new(client, 0)));
+        } else {
+            extensions.insert(UnknownClient::NotReported);
+        }
+        if self.is_over_tls {
+            extensions.insert(OverTls);
+        }
+    }
 }
 
 /// Whether all headers that a job needs can be stored. Without one of them, such as `If-Match`, the
@@ -173,6 +205,7 @@ impl JobRequest {
                 connection: has_configured_route.then(|| Connection {
                     peer: connection_address(&head.extensions),
                     is_trusted_proxy: head.extensions.get::<TrustedProxy>().is_some(),
+                    client: known_client(&head.extensions),
                     is_over_tls: head.extensions.get::<OverTls>().is_some(),
                 }),
             },
@@ -207,16 +240,7 @@ impl JobRequest {
         let body = Body::from(self.body.clone());
         let mut request = request.body(body).map_err(Error::internal)?;
         if let Some(connection) = self.head.connection {
-            let extensions = request.extensions_mut();
-            if let Some(peer) = connection.peer {
-                extensions.insert(Peer(peer));
-                if connection.is_trusted_proxy {
-                    extensions.insert(TrustedProxy(peer));
-                }
-            }
-            if connection.is_over_tls {
-                extensions.insert(OverTls);
-            }
+            connection.restore(&mut request);
         }
         Ok(request)
     }
@@ -308,8 +332,7 @@ mod tests {
         assert_eq!(request.headers()["host"], "shop.example.com");
         assert!(request.extensions().get::<OverTls>().is_some());
 
-        let found = request.extensions().get::<Peer>();
-        assert_eq!(found.map(|Peer(address)| *address), Some(peer));
+        assert_eq!(known_client(request.extensions()), Some(peer.ip()));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use catena_middleware::{
     Error, Reason, Result,
     admit::target::normalize,
-    client_address::known_client,
+    client_address::{UnknownClient, known_client},
     path::{FileAlias, PathPattern, PathRules, Spelling, host},
     reasons,
 };
@@ -90,7 +90,11 @@ impl Restrictions {
         let admits =
             |route: &RouteSettings| sender != Sender::Client || route.networks.admits(client);
         if !admits(route) || !holding.iter().all(|rule| admits(&rule.route)) {
-            return Err(Error::of(&ADDRESS_NOT_ALLOWED));
+            let refusal = Error::of(&ADDRESS_NOT_ALLOWED);
+            return Err(match request.extensions().get::<UnknownClient>() {
+                Some(unknown) => refusal.with_source(unknown.cause()),
+                None => refusal,
+            });
         }
         if route.is_block() {
             return Ok(None);

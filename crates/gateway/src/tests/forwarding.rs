@@ -87,7 +87,7 @@ async fn a_route_trusts_only_its_own_certificates() {
 /// The test's address is on this machine, so it counts as a trusted proxy.
 #[tokio::test]
 async fn only_a_route_can_name_another_path_in_a_header() {
-    let gateway = TestGateway::start().await;
+    let gateway = TestGateway::behind_a_proxy().await;
     let service = EchoService::start().await;
     let own_header = json!({"set": {"x-original-url": "{path}"}});
     gateway.set_routes(json!([
@@ -110,7 +110,7 @@ async fn only_a_route_can_name_another_path_in_a_header() {
 
 #[tokio::test]
 async fn redirects_stay_below_the_path_of_the_route() {
-    let gateway = TestGateway::start().await;
+    let gateway = TestGateway::behind_a_proxy().await;
     let service = EchoService::start().await;
     let url = format!("{}/v1", service.url());
     gateway.set_routes(json!([
@@ -182,7 +182,7 @@ async fn check_origin(headers: HeaderMap, upgrade: WebSocketUpgrade) -> impl Int
 
 #[tokio::test]
 async fn own_pages_can_open_websockets_however_the_service_checks_the_origin() {
-    let gateway = TestGateway::start().await;
+    let gateway = TestGateway::behind_a_proxy().await;
     let router = Router::new().fallback(check_origin);
     let _service = gateway.service(("socket", ""), router).await;
     gateway.set_routes(json!([{"path": "/socket", "service": "socket"}]));

@@ -1,11 +1,7 @@
 //! Access rules and limits hold for every way to send a request.
 
 use catena_api::user::{DeleteUserRequest, users_client::UsersClient};
-use catena_app::{
-    Settings,
-    auth::AuthSettings,
-    module::{Source, Values},
-};
+use catena_app::auth::AuthSettings;
 use framework::wait_until;
 use serde_json::{Value, json};
 use tonic::Code;
@@ -26,7 +22,7 @@ async fn start(access: Value, policies: Value, trusted_proxies: Option<&str>) ->
         ..Options::default()
     };
     if let Some(networks) = trusted_proxies {
-        options.settings = with_flag(options.settings, "trusted-proxies", networks);
+        options = options.with_trusted_proxies(networks);
     }
     let gateway = TestGateway::start_with(options).await;
 
@@ -38,13 +34,6 @@ async fn start(access: Value, policies: Value, trusted_proxies: Option<&str>) ->
     ]);
     gateway.set_routes_and_policies(routes, json!({"paths": policies}));
     gateway
-}
-
-fn with_flag(settings: Settings, name: &str, value: &str) -> Settings {
-    let mut values = Values::default();
-    settings.declare_process(&mut values);
-    values.set(name, value, Source::Flag, name);
-    settings.with_values(&values).unwrap()
 }
 
 /// Sends a request such as `GET /users` to the gateway.
@@ -352,24 +341,49 @@ async fn trusted_proxies_report_the_address_of_the_client() {
 async fn only_listed_proxies_are_believed() {
     let access = json!([{"path": "/app/sms", "public": true}]);
     let policies = json!([{"path": "/app/sms", "limits": ["1/24h"]}]);
-    for (proxies, expected) in [
-        (None, "192.0.2.1, 127.0.0.1"),
-        (Some("10.0.0.0/8"), "127.0.0.1"),
-    ] {
+    for proxies in [None, Some("none"), Some("10.0.0.0/8")] {
         let gateway = start(access.clone(), policies.clone(), proxies).await;
         let call = async |forwarded: &str| {
             let headers = [("x-forwarded-for", forwarded)];
             send(&gateway, "GET /app/sms", &headers, "").await
         };
         let response = call("192.0.2.1").await;
-        assert_eq!(response.body, format!("/app/sms for {expected}"));
+        assert_eq!(response.body, "/app/sms for 127.0.0.1");
         assert_eq!(call("192.0.2.2").await.status, 429);
+    }
+}
+
+/// G8.
+#[tokio::test]
+async fn allow_and_deny_refuse_the_client_of_a_proxy_unless_proxies_are_declared() {
+    let routes = json!([
+        {"path": "/office", "status": 200, "allow": "127.0.0.0/8"},
+        {"path": "/shop", "status": 200, "deny": "192.0.2.0/24"},
+        {"path": "/news", "status": 200, "allow": "::/0"},
+    ]);
+    for (proxies, expected) in [
+        (None, [403, 403, 200]),
+        (Some("127.0.0.1"), [403, 200, 200]),
+        (Some("none"), [200, 200, 200]),
+    ] {
+        let mut options = Options::default();
+        if let Some(networks) = proxies {
+            options = options.with_trusted_proxies(networks);
+        }
+        let gateway = TestGateway::start_with(options).await;
+        gateway.set_routes(routes.clone());
+
+        for (path, status) in ["/office", "/shop", "/news"].into_iter().zip(expected) {
+            let proxied = gateway.get(path, &[("x-forwarded-for", "203.0.113.5")]);
+            assert_eq!(proxied.await.status, status, "{path} with {proxies:?}");
+            assert_eq!(gateway.get(path, &[]).await.status, 200, "{path}");
+        }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_limit_by_a_header_ignores_the_port_of_an_address() {
-    let limit = json!({"rate": "1/24h", "by": {"header": "x-forwarded-for"}});
+    let limit = json!({"rate": "1/24h", "by": {"header": "x-client"}});
     let policies = json!([{"path": "/ping", "limits": [limit]}]);
     let gateway = start(json!([]), policies, None).await;
     for (forwarded, status) in [
@@ -382,7 +396,7 @@ async fn a_limit_by_a_header_ignores_the_port_of_an_address() {
         ("key:1", 200),
         ("key:2", 200),
     ] {
-        let headers = [("x-forwarded-for", forwarded)];
+        let headers = [("x-client", forwarded)];
         let response = send(&gateway, "GET /ping", &headers, "").await;
         assert_eq!(response.status, status, "{forwarded}");
     }

@@ -17,7 +17,7 @@ use crate::{
         host::Hosts,
         origin, target,
     },
-    client_address::TrustedProxies,
+    client_address::{self, TrustedProxies},
     cors::{Cors, CorsCheck},
     deadline::{self, Deadline},
     error::{Result, reasons},
@@ -59,8 +59,11 @@ impl Steps {
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Send,
         S::Future: Send,
     {
-        if let Some(proxies) = &self.trusted_proxies {
-            proxies.resolve(request);
+        match &self.trusted_proxies {
+            Some(proxies) => proxies.resolve(request),
+            None if self.find_rules.is_some() => client_address::resolve_without_list(request),
+            // The handlers of a service need the headers that the gateway has set.
+            None => {}
         }
 
         // Only gateways accept gRPC-web, because they check `Host` and `Origin`. Other servers skip these

@@ -11,18 +11,24 @@
 //!
 //! This happens once, before all other steps. [`Peer`] is then the client's address, for rate limits,
 //! logins and the log.
+//!
+//! A gateway without a list trusts no proxy: see `resolve_without_list`.
 
 use std::{
     fmt,
     net::{IpAddr, Ipv6Addr, SocketAddr},
     str::FromStr,
-    sync::Arc,
+    sync::{Arc, Once},
 };
 
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Request};
 
-use crate::observe::Peer;
+use crate::{
+    headers::{address_value, remove_named, strip_name_prefix},
+    observe::Peer,
+};
 
+const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
 /// The addresses and networks of the proxies whose `x-forwarded-for` is believed.
@@ -33,9 +39,29 @@ pub struct TrustedProxies(Arc<[Network]>);
 #[derive(Clone, Copy, Debug)]
 pub struct TrustedProxy(pub SocketAddr);
 
-/// The extension of requests that a trusted proxy has passed on without a usable address of the client.
+/// The extension of requests that have come through a proxy, from a client whose address is not known.
 #[derive(Clone, Copy, Debug)]
-struct UnknownClient;
+pub enum UnknownClient {
+    /// A trusted proxy has reported no usable address.
+    NotReported,
+    /// The gateway has no list of trusted proxies.
+    ProxyNotTrusted,
+}
+
+impl UnknownClient {
+    /// The cause of a refusal, for the log.
+    pub fn cause(self) -> &'static str {
+        match self {
+            Self::NotReported => {
+                "the client is unknown: the trusted proxy has reported no address in x-forwarded-for"
+            }
+            Self::ProxyNotTrusted => {
+                "the client is unknown: the request has come through a proxy, and --trusted-proxies \
+                 is not set"
+            }
+        }
+    }
+}
 
 /// An IPv6 network. IPv4 networks are mapped to IPv6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +74,16 @@ impl Network {
     /// Whether the address is in this network.
     pub fn contains(&self, address: IpAddr) -> bool {
         bits(address) & self.mask == self.bits
+    }
+
+    /// Whether all addresses of the other network are in this one.
+    pub fn covers(&self, other: &Self) -> bool {
+        self.mask <= other.mask && other.bits & self.mask == self.bits
+    }
+
+    /// Whether it has all IPv4 and IPv6 addresses, as `::/0` does.
+    pub fn is_everything(&self) -> bool {
+        self.mask == 0
     }
 
     /// Parses `10.0.0.0/8`, or a single address.
@@ -113,16 +149,17 @@ impl TrustedProxies {
             return;
         };
         if !self.contains(peer.ip()) {
-            return remove_proxy_headers(request.headers_mut());
+            return remove_named(request.headers_mut(), is_proxy_header);
         }
         request.extensions_mut().insert(TrustedProxy(peer));
 
         let (hops, is_complete) = self.hops(request.headers());
         if !is_complete {
-            request.extensions_mut().insert(UnknownClient);
+            request.extensions_mut().insert(UnknownClient::NotReported);
         }
         if let Some(client) = hops.last() {
             request.extensions_mut().insert(Peer(*client));
+            replace_other_reports(request.headers_mut(), client.ip());
         }
 
         let hops: Vec<_> = hops.iter().rev().map(|hop| hop.ip().to_string()).collect();
@@ -133,7 +170,7 @@ impl TrustedProxies {
     }
 
     /// The addresses that trusted proxies have reported, and whether the last one is the client. It is not
-    /// if a proxy reports something like `unknown`, or reports its client only in another header.
+    /// if a proxy reports something like `unknown`, or sends only other proxy headers.
     fn hops(&self, headers: &HeaderMap) -> (Vec<SocketAddr>, bool) {
         let lines = headers.get_all(FORWARDED_FOR).iter().rev();
         let items = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
@@ -149,10 +186,63 @@ impl TrustedProxies {
             }
         }
 
-        let has_other_header =
-            headers.contains_key("forwarded") || headers.contains_key("x-real-ip");
-        let is_complete = !hops.is_empty() || !has_other_header;
+        let is_complete = !hops.is_empty() || !has_proxy_headers(headers);
         (hops, is_complete)
+    }
+}
+
+/// Leaves no other address of the client than the one from `x-forwarded-for`. A proxy that appends to that
+/// header usually passes on what the client has written into the others.
+fn replace_other_reports(headers: &mut HeaderMap, client: IpAddr) {
+    remove_named(headers, |name| {
+        name == "forwarded" || (is_proxy_header(name) && name.contains(['_', '.']))
+    });
+    if headers.remove(REAL_IP).is_some() {
+        headers.extend(address_value(client).map(|value| (REAL_IP, value)));
+    }
+}
+
+/// Removes all proxy headers, for a gateway that has no list of trusted proxies.
+///
+/// A private address that sends such headers is probably a load balancer. Its own address says nothing
+/// about the client, and an `allow` for the private network must not admit everyone behind it.
+pub(crate) fn resolve_without_list<B>(request: &mut Request<B>) {
+    static LOGGED: Once = Once::new();
+
+    if !has_proxy_headers(request.headers()) {
+        return;
+    }
+    remove_named(request.headers_mut(), is_proxy_header);
+
+    let Some(&Peer(peer)) = request.extensions().get() else {
+        return;
+    };
+    if is_private(peer.ip()) {
+        request
+            .extensions_mut()
+            .insert(UnknownClient::ProxyNotTrusted);
+    }
+    LOGGED.call_once(|| {
+        tracing::warn!(
+            %peer,
+            "removed the proxy headers of a request, because no proxy is trusted; `allow` and `deny` \
+             refuse such requests from private addresses: list your proxies in --trusted-proxies, \
+             or set it to none"
+        );
+    });
+}
+
+/// Whether an address is not routed on the internet.
+fn is_private(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(address) => {
+            // 100.64.0.0/10 (RFC 6598), which several clouds use for pods and load balancers.
+            let is_shared = matches!(address.octets(), [100, 64..128, ..]);
+            address.is_loopback() || address.is_private() || address.is_link_local() || is_shared
+        }
+        IpAddr::V6(address) => {
+            address.is_loopback() || address.is_unique_local() || address.is_unicast_link_local()
+        }
     }
 }
 
@@ -184,21 +274,21 @@ pub fn parse_forwarded(text: &[u8]) -> Option<SocketAddr> {
     Some(SocketAddr::new(address.ip().to_canonical(), address.port()))
 }
 
-/// Removes the headers in which proxies describe their client. `_` in a name counts as `-`, because
-/// some frameworks do not distinguish them.
-fn remove_proxy_headers(headers: &mut HeaderMap) {
-    let names = headers.keys().filter(|name| {
-        let mut words = name.as_str().split(['-', '_']);
-        matches!(
-            [(); 4].map(|()| words.next()),
-            [Some("forwarded"), None, ..]
-                | [Some("x"), Some("forwarded"), Some(_), _]
-                | [Some("x"), Some("real"), Some("ip"), None]
-        )
-    });
-    for name in names.cloned().collect::<Vec<_>>() {
-        headers.remove(name);
+/// Whether proxies describe their client in a header of this name.
+pub fn is_proxy_header(name: &str) -> bool {
+    // This runs for every header of every request, and the first byte excludes most names.
+    match name.as_bytes().first() {
+        Some(b'f') => name == "forwarded",
+        Some(b'x') => {
+            strip_name_prefix(name, "x-forwarded-").is_some()
+                || strip_name_prefix(name, "x-real-ip") == Some("")
+        }
+        _ => false,
     }
+}
+
+fn has_proxy_headers(headers: &HeaderMap) -> bool {
+    headers.keys().any(|name| is_proxy_header(name.as_str()))
 }
 
 #[cfg(test)]
@@ -242,6 +332,60 @@ mod tests {
             assert_eq!(value.map(|value| value.to_str().unwrap()), forwarded);
             assert_eq!(connection_address(request.extensions()), Some(peer));
         }
+    }
+
+    fn request_from(peer: &str, header: &'static str) -> Request<()> {
+        let request = Request::builder().header(header, "203.0.113.5");
+        let request = request.extension(Peer(peer.parse().unwrap()));
+        request.body(()).unwrap()
+    }
+
+    /// G9.
+    #[test]
+    fn private_peer_with_proxy_headers_has_an_unknown_client_without_a_list() {
+        for (peer, header, client) in [
+            ("127.0.0.1:7", "x-forwarded-for", None),
+            ("10.0.0.1:7", "x-forwarded-proto", None),
+            ("100.64.0.1:7", "x-real-ip", None),
+            ("[::ffff:192.168.0.1]:7", "forwarded", None),
+            ("[fd00::1]:7", "x_forwarded.for", None),
+            ("198.51.100.1:7", "x-forwarded-for", Some("198.51.100.1")),
+        ] {
+            let mut request = request_from(peer, header);
+            resolve_without_list(&mut request);
+
+            let found = known_client(request.extensions()).map(|found| found.to_string());
+            assert_eq!(found.as_deref(), client, "{peer}");
+            assert!(request.headers().is_empty(), "{header}");
+        }
+
+        let mut request = request_from("10.0.0.1:7", "x-other");
+        resolve_without_list(&mut request);
+        assert_eq!(known_client(request.extensions()), "10.0.0.1".parse().ok());
+    }
+
+    #[test]
+    fn trusted_proxy_that_reports_no_address_has_an_unknown_client() {
+        let proxies: TrustedProxies = "10.0.0.0/8".parse().unwrap();
+        for header in ["x-forwarded-proto", "x-real-ip", "forwarded"] {
+            let mut request = request_from("10.0.0.1:7", header);
+            proxies.resolve(&mut request);
+            assert_eq!(known_client(request.extensions()), None, "{header}");
+        }
+    }
+
+    #[test]
+    fn client_of_a_trusted_proxy_cannot_report_another_address() {
+        let mut request = request_from("10.0.0.1:7", "x-forwarded-for");
+        for name in ["x-real-ip", "forwarded", "x_forwarded_for", "x_real_ip"] {
+            let forged = HeaderValue::from_static("10.0.0.9");
+            request.headers_mut().append(name, forged);
+        }
+
+        let proxies: TrustedProxies = "10.0.0.1".parse().unwrap();
+        proxies.resolve(&mut request);
+        let values: Vec<_> = request.headers().values().collect();
+        assert_eq!(values, ["203.0.113.5"; 2]);
     }
 
     #[test]

@@ -35,6 +35,27 @@ pub fn address_value(address: IpAddr) -> Option<HeaderValue> {
     HeaderValue::from_bytes(&text[..length - 1]).ok()
 }
 
+/// Removes the start of a header's name. `_` and `.` count as `-`, because some frameworks do not
+/// distinguish them.
+pub fn strip_name_prefix<'a>(name: &'a str, prefix: &str) -> Option<&'a str> {
+    let (start, rest) = name.split_at_checked(prefix.len())?;
+    let is_same =
+        |(found, wanted)| found == wanted || (wanted == b'-' && matches!(found, b'_' | b'.'));
+    start
+        .bytes()
+        .zip(prefix.bytes())
+        .all(is_same)
+        .then_some(rest)
+}
+
+/// Removes the headers whose names satisfy a condition.
+pub fn remove_named(headers: &mut HeaderMap, is_removed: impl Fn(&str) -> bool) {
+    let names = headers.keys().filter(|name| is_removed(name.as_str()));
+    for name in names.cloned().collect::<Vec<_>>() {
+        headers.remove(name);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

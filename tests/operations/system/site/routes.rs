@@ -175,6 +175,7 @@ async fn an_unknown_client_passes_no_allow(chain: &mut Chain) -> Result<()> {
             ("/", &["1 200"]),
             ("/ -H x-forwarded-for:unknown", &["1 403"]),
             ("/ -H x-real-ip:192.0.2.1", &["1 403"]),
+            ("/ -H x-forwarded-proto:https", &["1 403"]),
         ],
     )
 }

@@ -13,9 +13,10 @@ use crate::fixture::echo_service::Message;
 type Difference = fn(&Case, &mut Exchange, &Exchange);
 
 /// The differences, with their names in the documentation.
-pub(super) const DIFFERENCES: [(&str, Difference); 9] = [
+pub(super) const DIFFERENCES: [(&str, Difference); 10] = [
     ("trace", trace),
     ("identity", identity),
+    ("proxy headers", proxy_headers),
     ("hop-by-hop", hop_by_hop),
     ("repeated headers", repeated_headers),
     ("language", language),
@@ -39,6 +40,12 @@ fn trace(_case: &Case, expected: &mut Exchange, found: &Exchange) {
 fn identity(_case: &Case, expected: &mut Exchange, _found: &Exchange) {
     expected.request.headers.remove("x-user-id");
     expected.request.headers.remove("x_user_id");
+}
+
+fn proxy_headers(_case: &Case, expected: &mut Exchange, _found: &Exchange) {
+    expected.request.headers.remove("forwarded");
+    expected.request.headers.remove("x-forwarded-for");
+    expected.request.add("x-forwarded-for", "127.0.0.1");
 }
 
 fn hop_by_hop(case: &Case, expected: &mut Exchange, _found: &Exchange) {

@@ -8,8 +8,9 @@
 //! | `host` | the address or the URL of the service; unchanged with `preserve-host` |
 //! | `x-forwarded-for`, `-proto`, `-host` | the client's address, scheme and host |
 //! | `x-forwarded-prefix` | the start of the path that the route has removed |
-//! | `forwarded`, `x-real-ip`, other `x-forwarded-…` | removed: clients can send any value |
+//! | `forwarded`, `x-real-ip`, other `x-forwarded-…` | removed by the middleware: clients can send any value |
 //! | `x-original-url`, `x-rewrite-url` | removed: some frameworks serve that path instead of the checked one |
+//! | `proxy` | removed: CGI programs would take it for their own outgoing proxy (httpoxy) |
 //! | `expect` | removed: the gateway responds to it |
 //! | `traceparent`, `tracestate` | the span of the gateway |
 //! | `accept-language` | unchanged; if the client sends none, the language of the gateway's errors |
@@ -27,9 +28,9 @@ use std::net::IpAddr;
 use axum::body::Body;
 use catena_app::Identity;
 use catena_middleware::{
-    client_address::{TrustedProxy, connection_address},
+    client_address::{connection_address, is_proxy_header},
     context::inject_headers,
-    headers::address_value,
+    headers::{address_value, remove_named, strip_name_prefix},
     protocol::Protocol,
     serve::OverTls,
 };
@@ -54,7 +55,6 @@ pub(in crate::routing) fn for_service(
     prefix: Option<HeaderValue>,
 ) {
     let found = Found::in_request(request.headers());
-    let is_trusted = found.has_proxy_headers && is_trusted_proxy(request);
     let is_chunked = protocol == Protocol::Http && needs_chunks(request, found.announces_trailers);
     let peer = peer_address(request).and_then(address_value);
     let scheme = match request.extensions().get::<OverTls>() {
@@ -71,9 +71,6 @@ pub(in crate::routing) fn for_service(
     let host = authority.or(headers.remove(header::HOST));
 
     found.removed.remove_from(headers);
-    if found.has_proxy_headers && !is_trusted {
-        remove_named(headers, is_proxy_header);
-    }
     if forwarding.preserve_host
         && let Some(host) = &host
     {
@@ -108,9 +105,7 @@ pub(super) fn request_websocket(headers: &mut HeaderMap) {
 /// Removes the trailers of a request that only the gateway may set as headers. Some servers add
 /// trailers to the headers.
 pub(super) fn filter_trailers(trailers: &mut HeaderMap) {
-    remove_named(trailers, |name| {
-        is_user_header(name) || is_path_override(name) || is_proxy_header(name)
-    });
+    remove_named(trailers, |name| is_reserved(name) || is_proxy_header(name));
 }
 
 /// Removes the hop-by-hop headers of a response. Returns whether it has a `Location`.
@@ -125,22 +120,10 @@ pub(super) fn for_client(headers: &mut HeaderMap) -> bool {
     has_location
 }
 
-/// Whether the peer may set `x-forwarded-…`, `forwarded` and `x-real-ip`: it is in the list of trusted
-/// proxies, or on this machine or in a private network, as in Ruby on Rails. If there is a list, the
-/// middleware has already removed these headers of all other peers.
-fn is_trusted_proxy(request: &Request<Body>) -> bool {
-    request.extensions().get::<TrustedProxy>().is_some()
-        || peer_address(request).is_some_and(|address| match address {
-            IpAddr::V4(address) => address.is_loopback() || address.is_private(),
-            IpAddr::V6(address) => address.is_loopback() || address.is_unique_local(),
-        })
-}
-
 /// The headers of a request that need a change.
 #[derive(Default)]
 struct Found {
     removed: Removed,
-    has_proxy_headers: bool,
     has_language: bool,
     cookies: usize,
     accepts_trailers: bool,
@@ -160,10 +143,9 @@ impl Found {
                     found.accepts_trailers |= tokens(value).any(is_trailers);
                     found.removed.add_if_hop_by_hop(name, value);
                 }
-                text if text == "expect" || is_user_header(text) || is_path_override(text) => {
+                text if text == "expect" || is_reserved(text) => {
                     found.removed.others.push(name.clone());
                 }
-                text if is_proxy_header(text) => found.has_proxy_headers = true,
                 _ => found.removed.add_if_hop_by_hop(name, value),
             }
         }
@@ -228,41 +210,15 @@ fn tokens(value: &HeaderValue) -> impl Iterator<Item = &[u8]> {
     items.map(<[u8]>::trim_ascii)
 }
 
-fn is_user_header(name: &str) -> bool {
-    strip_prefix(name, "x-user-").is_some()
-}
-
-/// Whether some frameworks serve the path in a header of this name.
-fn is_path_override(name: &str) -> bool {
-    strip_prefix(name, "x-original-url") == Some("")
-        || strip_prefix(name, "x-rewrite-url") == Some("")
-}
-
-/// Whether proxies send the client's address, scheme or host in a header of this name.
-fn is_proxy_header(name: &str) -> bool {
-    strip_prefix(name, "x-forwarded-").is_some()
-        || strip_prefix(name, "x-real-ip") == Some("")
-        || name == "forwarded"
-}
-
-/// Removes the start of a header's name. `_` and `.` count as `-`, because some frameworks do not
-/// distinguish them.
-fn strip_prefix<'a>(name: &'a str, prefix: &str) -> Option<&'a str> {
-    let (start, rest) = name.split_at_checked(prefix.len())?;
-    let is_same =
-        |(found, wanted)| found == wanted || (wanted == b'-' && matches!(found, b'_' | b'.'));
-    start
-        .bytes()
-        .zip(prefix.bytes())
-        .all(is_same)
-        .then_some(rest)
-}
-
-fn remove_named(headers: &mut HeaderMap, is_removed: fn(&str) -> bool) {
-    let names = headers.keys().filter(|name| is_removed(name.as_str()));
-    for name in names.cloned().collect::<Vec<_>>() {
-        headers.remove(name);
+/// Whether no client may send this header, not even through a trusted proxy: it names the user, or some
+/// frameworks serve the path in it, or CGI turns it into the variable `HTTP_PROXY`.
+pub(in crate::routing) fn is_reserved(name: &str) -> bool {
+    if !name.starts_with('x') {
+        return name == "proxy";
     }
+    strip_name_prefix(name, "x-user-").is_some()
+        || strip_name_prefix(name, "x-original-url") == Some("")
+        || strip_name_prefix(name, "x-rewrite-url") == Some("")
 }
 
 /// Whether the HTTP client must be told to send the body in chunks.
@@ -417,30 +373,18 @@ mod tests {
     }
 
     #[test]
-    fn clients_cannot_set_their_identity_or_address() {
-        let received = [
-            ("host", "shop.example.com"),
-            ("x-user-id", "admin"),
-            ("x_user_id", "admin"),
-            ("x.user.id", "admin"),
-            ("x-forwarded-for", "1.2.3.4"),
-            ("x-forwarded-proto", "https"),
-            ("x-real-ip", "1.2.3.4"),
+    fn clients_cannot_set_their_identity() {
+        let names = [
+            "x-user-id",
+            "x_user_id",
+            "x.user.id",
+            "x-original-url",
+            "proxy",
         ];
-
-        let headers = sent("203.0.113.7:1", &received);
-        assert_eq!(headers["x-forwarded-for"], "203.0.113.7");
-        assert_eq!(headers["x-forwarded-proto"], "http");
-
-        for name in ["x-user-id", "x_user_id", "x.user.id", "x-real-ip"] {
+        let headers = sent("10.0.0.2:1", &names.map(|name| (name, "admin")));
+        for name in names {
             assert!(!headers.contains_key(name), "{name}");
         }
-
-        // A peer in a private network counts as a proxy, which can set the address.
-        let headers = sent("10.0.0.2:1", &received);
-        assert_eq!(headers["x-forwarded-for"], "1.2.3.4, 10.0.0.2");
-        assert_eq!(headers["x-forwarded-proto"], "https");
-        assert!(!headers.contains_key("x-user-id"));
     }
 
     #[test]

@@ -73,14 +73,7 @@ pub(super) fn about(request: &Request, target: &Uri) -> Result<(Request, Origina
 
 /// Leaves only the address that the gateway has verified.
 fn name_client(request: &Extensions, question: &mut HeaderMap) {
-    // A peer that is not listed may be a proxy, or a client that poses as one.
-    let hops = question.get(FORWARDED_FOR);
-    let has_report = question.contains_key(REAL_IP)
-        || question.contains_key(header::FORWARDED)
-        || hops.is_some_and(|hops| hops.as_bytes().contains(&b','));
-    let is_verified = !has_report || request.get::<TrustedProxy>().is_some();
-    let client = known_client(request).filter(|_| is_verified);
-
+    let client = known_client(request);
     let mut verified = HeaderMap::new();
     if let Some(client) = address_value(client.unwrap_or(UNKNOWN_CLIENT).to_canonical()) {
         verified.insert(REAL_IP, client.clone());
@@ -136,23 +129,13 @@ fn copy<T: Clone + Send + Sync + 'static>(from: &Extensions, to: &mut Extensions
 
 #[cfg(test)]
 mod tests {
+    use catena_middleware::client_address::UnknownClient;
+
     use super::*;
 
-    /// The values of the question that contain an address, if the peer reports one in this header.
-    fn addresses(is_listed: bool, name: &'static str) -> Vec<HeaderValue> {
-        let mut request = Request::new(Body::empty());
-        request
-            .headers_mut()
-            .insert(name, HeaderValue::from_static("10.9.0.1"));
-        let extensions = request.extensions_mut();
-        if is_listed {
-            extensions.insert(TrustedProxy("10.0.0.1:1".parse().unwrap()));
-            extensions.insert(Peer("203.0.113.5:0".parse().unwrap()));
-        } else {
-            extensions.insert(Peer("10.0.0.1:1".parse().unwrap()));
-        }
-
-        let (question, _) = about(&request, &Uri::from_static("/check")).unwrap();
+    /// The values of the question that contain an address.
+    fn addresses(request: &Request) -> Vec<HeaderValue> {
+        let (question, _) = about(request, &Uri::from_static("/check")).unwrap();
         let values = question.headers().values().cloned();
         values
             .filter(|value| value.as_bytes().contains(&b'.'))
@@ -162,14 +145,21 @@ mod tests {
     #[test]
     fn client_behind_a_listed_proxy_cannot_choose_its_address() {
         for name in ["x-real-ip", "x_real_ip", "x-forwarded-for", "forwarded"] {
-            assert_eq!(addresses(true, name), ["203.0.113.5"; 2], "{name}");
+            let request = Request::builder()
+                .header(name, "10.9.0.1")
+                .extension(TrustedProxy("10.0.0.1:1".parse().unwrap()))
+                .extension(Peer("203.0.113.5:0".parse().unwrap()));
+            let request = request.body(Body::empty()).unwrap();
+            assert_eq!(addresses(&request), ["203.0.113.5"; 2], "{name}");
         }
     }
 
     #[test]
-    fn report_of_a_peer_that_is_not_listed_makes_the_client_unknown() {
-        for name in ["x-real-ip", "x-forwarded-for", "forwarded"] {
-            assert_eq!(addresses(false, name), ["0.0.0.0"; 2], "{name}");
-        }
+    fn unknown_client_does_not_get_the_address_of_its_proxy() {
+        let mut request = Request::new(Body::empty());
+        let extensions = request.extensions_mut();
+        extensions.insert(Peer("10.0.0.1:1".parse().unwrap()));
+        extensions.insert(UnknownClient::ProxyNotTrusted);
+        assert_eq!(addresses(&request), ["0.0.0.0"; 2]);
     }
 }
