@@ -8,6 +8,7 @@ pub(crate) const KEY_PLACES: &[(&str, &[&str])] = &[
             "allow",
             "deny",
             "auth-request",
+            "pass-headers",
             "rewrite",
             "request-headers",
             "response-headers",

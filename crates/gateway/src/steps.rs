@@ -12,7 +12,7 @@
 //!     choose_route                   route, restrictions, maintenance
 //!   middleware/src/chain/steps.rs    host, path, CORS, deadline, body limit
 //!   app/src/dispatcher.rs            token
-//!     Steps::serve                   rate limits, overload, auth-request, job, target
+//!     Steps::serve                   verified headers, rate limits, overload, auth-request, job, target
 //!   app/src/dispatcher.rs            compression
 //!   middleware/src/chain/steps.rs    error page, cookies, response headers
 //! ```
@@ -53,10 +53,10 @@ pub const STEPS: [(&str, &str); 16] = [
     ("CORS", "answers preflights, and checks the origin"),
     ("request limits", "sets the deadline, and limits the body"),
     ("token", "applies the access rules"),
+    ("verified headers", "removes those that the client has sent"),
     ("rate limits", "counts the request for its policy"),
     ("overload", "sheds load, and waits for a worker"),
     ("auth-request", "asks the route's service"),
-    ("verified headers", "removes those that the client has sent"),
     ("job", "stores a request with Prefer: respond-async"),
     ("target", "calls the upstream, or serves the response"),
     (
@@ -136,6 +136,12 @@ impl Steps {
         protocol: Protocol,
         quota: &mut Option<Quota>,
     ) -> Result<Response> {
+        // This comes first, so that neither a rate limit nor `auth-request` sees a forged value.
+        let found = request.extensions_mut().remove::<FoundRoute>();
+        if let Some(route) = &found {
+            route.remove_verified_headers(request.headers_mut());
+        }
+
         let mut admission = None;
         let mut becomes_job = false;
         if let Some(policies) = self.policies.find(request)? {
@@ -148,7 +154,7 @@ impl Steps {
             }
         }
 
-        let work = pin!(self.serve_admitted(request, protocol, becomes_job));
+        let work = pin!(self.serve_admitted(request, found.as_ref(), protocol, becomes_job));
         match admission {
             Some(admission) => admission.run(work).await,
             None => work.await,
@@ -159,29 +165,23 @@ impl Steps {
     async fn serve_admitted(
         &self,
         request: &mut Request,
+        found: Option<&FoundRoute>,
         protocol: Protocol,
         becomes_job: bool,
     ) -> Result<Response> {
-        let found = request.extensions_mut().remove::<FoundRoute>();
-
         let mut verified = None;
-        if let Some(gatekeeper) = found.as_ref().and_then(FoundRoute::gatekeeper) {
+        if let Some(gatekeeper) = found.and_then(FoundRoute::gatekeeper) {
             match boxed(|| gatekeeper.ask(request, protocol)).await? {
                 ControlFlow::Continue(headers) => verified = Some(headers),
                 ControlFlow::Break(refusal) => return Ok(refusal),
             }
         }
 
-        // The target adds the token's user and the verified headers later, so these stay.
-        if let Some(guard) = found.as_ref().and_then(FoundRoute::guard) {
-            boxed(|| guard.remove_from(request.headers_mut())).await;
-        }
-
         if becomes_job {
             return Ok(boxed(|| self.jobs.accept(mem::take(request))).await);
         }
 
-        match &found {
+        match found {
             Some(route) => route.serve(request, protocol, verified.as_ref()).await,
             None => Ok(self.call_router(mem::take(request)).await),
         }
@@ -214,7 +214,8 @@ impl JobHandler for Steps {
             // The routes can have changed since the job was stored.
             let rules = choose_route(&self.routing, Sender::Job, &mut request)?;
             let rules = rules.ok_or_else(|| Error::of(&reasons::ROUTE_NOT_FOUND))?;
-            let response = self.serve_admitted(&mut request, Protocol::Http, false);
+            let found = request.extensions_mut().remove::<FoundRoute>();
+            let response = self.serve_admitted(&mut request, found.as_ref(), Protocol::Http, false);
 
             // For other requests, the middleware enforces the timeout of the route.
             let start = Instant::now();

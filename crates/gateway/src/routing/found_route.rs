@@ -8,12 +8,12 @@ use axum::{
 };
 use catena_middleware::{Error, Result, future::boxed, protocol::Protocol, reasons};
 use catena_transcode::{AnnotatedMatch, Transcoder};
-use http::Method;
+use http::{HeaderMap, Method};
 
 use super::{
     SingleWriter,
     forward::Route,
-    identity::{Gatekeeper, HeaderGuard, VerifiedHeaders},
+    identity::{Gatekeeper, VerifiedHeaders},
     reply, start_page,
 };
 use crate::acme_challenge::Challenge;
@@ -49,9 +49,11 @@ impl FoundRoute {
         self.configured()?.gatekeeper.as_ref()
     }
 
-    /// `None` if no header of a client must be removed.
-    pub(crate) fn guard(&self) -> Option<&HeaderGuard> {
-        self.configured()?.guard.as_deref()
+    /// Removes the headers that only `auth-request` may set from a client's request.
+    pub(crate) fn remove_verified_headers(&self, headers: &mut HeaderMap) {
+        if let Some(route) = self.configured() {
+            route.remove_verified_headers(headers);
+        }
     }
 
     /// Responds to a request, which it takes out of the reference.

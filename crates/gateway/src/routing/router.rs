@@ -136,7 +136,7 @@ impl Routing {
             transcoder: self.transcoder.clone(),
             compression: self.compression.clone(),
             closing: self.app.closing(),
-            vouchers: Vouchers::of(&settings.routes, self.app.registry()),
+            vouchers: Vouchers::of(settings.listed()),
         });
 
         let previous = self.routes.load();

@@ -1,9 +1,10 @@
-//! The promise: a header that the gateway vouches for to an instance never reaches it from a client.
+//! The promise: a header that the gateway vouches for reaches no upstream from a client, unless the route
+//! asks for it.
 
 use catena_registry::Scheme;
 use framework::wait_until;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::fixture::{
     STEP_TIMEOUT, TestGateway,
@@ -25,79 +26,47 @@ fn has_forged(request: &Message) -> bool {
     values.any(|value| value == "forged")
 }
 
-/// The ways in which a route can name an instance that is registered as `name` and as `name-too`.
-fn targets(name: &str, instance: &EchoService) -> [Value; 4] {
-    [
-        json!({"service": name}),
-        json!({"service": format!("{name}-too")}),
-        json!({"url": instance.url()}),
-        json!({"url": format!("http://localhost:{}", instance.address.port())}),
-    ]
-}
-
 /// G3.
 #[tokio::test]
 async fn verified_headers_agree_with_the_model() {
     let gateway = TestGateway::start().await;
     let login = EchoService::start().await;
-    let instances = [
-        ("shop", EchoService::start().await),
-        ("blog", EchoService::start().await),
-    ];
-    let mut registrations = Vec::new();
-    for (name, instance) in &instances {
-        for name in [(*name).to_owned(), format!("{name}-too")] {
-            registrations.push(
-                gateway
-                    .register(Scheme::Http, instance.address, (&name, ""))
-                    .await,
-            );
-            gateway.set_routes(json!([{"path": "/", "service": name}]));
-            gateway.wait_for("/").await;
-        }
-        instance.take_requests();
-    }
+    let instances = [EchoService::start().await, EchoService::start().await];
 
     let mut client = gateway.client().await;
     for seed in 0..60 {
         let mut random = StdRng::seed_from_u64(seed);
-        let (mut routes, mut reached, mut is_vouched) = (Vec::new(), Vec::new(), [false; 2]);
+        let (mut routes, mut reached) = (Vec::new(), Vec::new());
         for position in 0..4 {
-            let index = random.random_range(0..instances.len());
-            let (name, instance) = &instances[index];
-            let mut route = targets(name, instance).choose(&mut random).unwrap().clone();
-            route["path"] = format!("/{position}").into();
+            let instance = instances.choose(&mut random).unwrap();
+            let mut route = json!({"path": format!("/{position}"), "url": instance.url()});
             if random.random_bool(0.3) {
                 let header = SPELLINGS[..4].choose(&mut random).unwrap();
                 route["auth-request"] =
                     json!({"url": login.url(), "path": "/check", "headers": [header]});
-                is_vouched[index] = true;
+            } else if random.random_bool(0.4) {
+                route["pass-headers"] = json!(SPELLINGS[..2].choose(&mut random));
             }
             routes.push(route);
-            reached.push(index);
+            reached.push(instance);
         }
         gateway.set_routes(json!(routes));
+        let is_vouched = routes.iter().any(|route| route["auth-request"].is_object());
 
-        for (position, index) in reached.into_iter().enumerate() {
-            let header = *SPELLINGS.choose(&mut random).unwrap();
-            let response = client
-                .call_with("GET", &format!("/{position}"), &[(header, "forged")], "")
-                .await;
-            assert_eq!(response.status, 200, "{response:?}");
+        for (position, instance) in reached.into_iter().enumerate() {
+            for header in SPELLINGS {
+                let path = format!("/{position}");
+                let headers = [(header, "forged")];
+                let response = client.call_with("GET", &path, &headers, "").await;
+                assert_eq!(response.status, 200);
 
-            // The gateway also checks the health of instances.
-            let mut requests = instances[index].1.take_requests().into_iter();
-            let request = requests
-                .find(|it| it.line == format!("GET /{position}"))
-                .unwrap();
-
-            // An unrelated upstream may rely on the client's value.
-            assert_eq!(
-                has_forged(&request),
-                !is_vouched[index],
-                "the model disagrees: {header} for /{position} with {}",
-                json!(routes)
-            );
+                assert_eq!(
+                    has_forged(&instance.take_requests()[0]),
+                    !is_vouched || routes[position]["pass-headers"] == header,
+                    "the model disagrees: {header} for {path} with {}",
+                    json!(routes)
+                );
+            }
         }
     }
 }
@@ -143,13 +112,35 @@ async fn verified_header_reaches_its_instance_neither_in_a_question_nor_a_copy_n
 }
 
 #[tokio::test]
-async fn separate_service_of_auth_request_gets_the_value_that_it_is_to_check() {
+async fn service_of_auth_request_gets_a_passed_header_and_the_upstream_only_its_answer() {
     let gateway = TestGateway::start().await;
     let (shop, login) = (EchoService::start().await, EchoService::start().await);
     let ask = json!({"url": login.url(), "path": "/check", "headers": ["x-tenant"]});
-    gateway.set_routes(json!([{"path": "/cart", "url": shop.url(), "auth-request": ask}]));
+    gateway.set_routes(json!([
+        {"path": "/cart", "url": shop.url(), "auth-request": ask, "pass-headers": ["x-tenant"]},
+        {"path": "/orders", "url": shop.url(), "auth-request": ask},
+    ]));
 
-    gateway.get("/cart", &[("x-tenant", "forged")]).await;
-    assert!(has_forged(&login.take_requests()[0]));
-    assert!(!has_forged(&shop.take_requests()[0]));
+    for (path, is_in_question) in [("/cart", true), ("/orders", false)] {
+        gateway.get(path, &[("x-tenant", "forged")]).await;
+        assert_eq!(has_forged(&login.take_requests()[0]), is_in_question);
+        assert!(!has_forged(&shop.take_requests()[0]));
+    }
+}
+
+#[tokio::test]
+async fn client_escapes_no_limit_with_a_verified_header() {
+    let gateway = TestGateway::start().await;
+    let login = EchoService::start().await;
+    let ask = json!({"url": login.url(), "path": "/check", "headers": ["x-tenant"]});
+    let limit = json!({"rate": "1/24h", "by": {"header": "x-tenant"}});
+    gateway.set_routes_and_policies(
+        json!([{"path": "/cart", "status": 200, "auth-request": ask}]),
+        json!({"paths": [{"path": "/cart", "limits": [limit]}]}),
+    );
+
+    for (tenant, status) in [("a", 200), ("b", 429)] {
+        let response = gateway.get("/cart", &[("x-tenant", tenant)]).await;
+        assert_eq!(response.status, status);
+    }
 }

@@ -134,17 +134,16 @@ fn about_policies(tables: &LiveFeatureSettings, routes: &Routes<'_>) -> Vec<Advi
         advice.push((format!("policies.paths.{}.path", policy.position), warning));
     }
 
-    let verified = tables.routes.verified_headers();
     for policy in policies {
         let key = format!("policies.paths.{}", policy.position);
         advice.extend(routes.misspelt_hosts(&key, &policy.hosts));
 
         for limit in &policy.limits {
             if let LimitBy::Header(name) = &limit.by
-                && verified.contains(name)
+                && tables.routes.always_removes(name)
             {
                 let warning = format!(
-                    "limits come before `auth-request`, so this one counts the {name} that the client sends"
+                    "limits come before `auth-request`, so this one never sees {name}, and counts by address"
                 );
                 advice.push((key.clone(), warning));
             }

@@ -163,7 +163,7 @@ impl ForwardedBody {
         if let Some(trailers) = frame.trailers_mut() {
             headers::filter_trailers(trailers);
             if let Some(vouchers) = &self.vouchers {
-                vouchers.filter_trailers(trailers);
+                vouchers.remove_from(trailers, &[]);
             }
         }
         if let (Some(left), Some(data)) = (&mut self.length, frame.data_ref()) {

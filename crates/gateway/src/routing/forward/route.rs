@@ -14,7 +14,7 @@ use catena_middleware::{
 };
 use catena_registry::ServiceName;
 use catena_transcode::GrpcMethod;
-use http::{Request, Response, StatusCode, Version, header};
+use http::{HeaderMap, Request, Response, StatusCode, Version, header};
 use http_body::Body as _;
 use tokio::time::Instant;
 
@@ -28,7 +28,7 @@ use super::{
     websocket::{self, Handshake},
 };
 use crate::routing::{
-    identity::{Gatekeeper, HeaderGuard, VerifiedHeaders},
+    identity::{Gatekeeper, VerifiedHeaders},
     options::Shared,
     settings::{Address, RouteSettings, Servers, Target},
 };
@@ -41,7 +41,6 @@ pub(in crate::routing) struct Route {
     destinations: Destinations,
     mirror: Option<Mirror>,
     pub(in crate::routing) gatekeeper: Option<Gatekeeper>,
-    pub(in crate::routing) guard: Option<Box<HeaderGuard>>,
     shared: Arc<Shared>,
 }
 
@@ -65,15 +64,12 @@ impl Route {
 
         let mirror = settings.mirror.clone();
         let mirror = mirror.map(|name| upstream(Address::Service(name, settings.protocol)));
-        let vouchers = shared.vouchers.as_ref();
-        let guard = vouchers.and_then(|vouchers| HeaderGuard::for_route(vouchers, &settings));
         let gatekeeper = settings
             .auth_request()
-            .map(|request| Gatekeeper::new(request, upstream(request.address.clone()), vouchers));
+            .map(|request| Gatekeeper::new(request, upstream(request.address.clone())));
         Self {
             label,
             gatekeeper,
-            guard: guard.map(Box::new),
             destinations,
             mirror: mirror.map(|upstream| Mirror::new(upstream, shared.closing.clone())),
             settings,
@@ -115,6 +111,13 @@ impl Route {
 
     pub(in crate::routing) fn label(&self) -> Arc<str> {
         self.label.clone()
+    }
+
+    /// Removes the headers that only `auth-request` may set from a client's request.
+    pub(in crate::routing) fn remove_verified_headers(&self, headers: &mut HeaderMap) {
+        if let Some(vouchers) = &self.shared.vouchers {
+            vouchers.remove_from(headers, &self.settings.passed_headers);
+        }
     }
 
     /// Keeps the middleware from decompressing a body that the service must get as it is. Call it

@@ -15,10 +15,7 @@ use catena_middleware::{
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header, response::Parts};
 use tokio::time::{Instant, timeout_at};
 
-use super::{
-    HeaderGuard, Vouchers,
-    question::{self, Original},
-};
+use super::question::{self, Original};
 use crate::{
     policies::RATE_LIMITED,
     routing::{
@@ -72,19 +69,13 @@ impl VerifiedHeaders {
 pub(crate) struct Gatekeeper {
     settings: AuthRequest,
     client: Arc<UpstreamClient>,
-    guard: Option<HeaderGuard>,
 }
 
 impl Gatekeeper {
-    pub(in crate::routing) fn new(
-        settings: &AuthRequest,
-        client: Arc<UpstreamClient>,
-        vouchers: Option<&Arc<Vouchers>>,
-    ) -> Self {
+    pub(in crate::routing) fn new(settings: &AuthRequest, client: Arc<UpstreamClient>) -> Self {
         Self {
             settings: settings.clone(),
             client,
-            guard: vouchers.map(|vouchers| HeaderGuard::for_questions(vouchers, &settings.address)),
         }
     }
 
@@ -118,10 +109,6 @@ impl Gatekeeper {
     }
 
     async fn send(&self, mut question: Request) -> Result<(Parts, Bytes)> {
-        if let Some(guard) = &self.guard {
-            guard.remove_from(question.headers_mut()).await;
-        }
-
         let deadline = Instant::now() + TIMEOUT;
         let sent = self.client.send(
             &mut question,

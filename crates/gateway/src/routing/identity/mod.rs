@@ -4,13 +4,11 @@
 //! |---|---|
 //! | `question` | the request to the service |
 //! | `gatekeeper` | sends it, and turns the answer into a pass or a refusal |
-//! | `guard` | keeps clients from sending the verified headers themselves, through any route |
-//! | `footprint` | tells whether two upstreams may be the same instances |
+//! | `vouchers` | keeps clients from sending the verified headers themselves, through any route |
 
-mod footprint;
 mod gatekeeper;
-mod guard;
 mod question;
+mod vouchers;
 
 pub(super) use gatekeeper::{Gatekeeper, VerifiedHeaders};
-pub(super) use guard::{HeaderGuard, Vouchers};
+pub(super) use vouchers::Vouchers;

@@ -125,7 +125,7 @@ struct Fields {
     /// Example: `{ service: login, path: "/check?group=staff" }`
     #[serde(default)]
     path: String,
-    /// The headers of the answer that the upstream gets. No client can send them to that upstream.
+    /// The headers of the answer that the upstream gets. No client can send them, on any route.
     ///
     /// Default: none
     ///

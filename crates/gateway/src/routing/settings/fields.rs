@@ -27,6 +27,7 @@ use crate::{
     parsed::{Parsed, invalid},
     routing::{
         files::{Folder, relative_path},
+        forward::headers::is_reserved,
         reply::Reply,
         single_writer,
     },
@@ -178,6 +179,7 @@ impl Fields {
             allow: _,
             deny: _,
             auth_request: _,
+            pass_headers: _,
             response_headers: _,
             // `take_target` and `refuse_unused` have rules of their own for these.
             service: _,
@@ -350,6 +352,13 @@ impl Fields {
             check.warn("rewrite", message);
         }
 
+        let mut passed = self.pass_headers.0.iter().map(HeaderName::as_str);
+        if passed.any(is_reserved) {
+            let message = "no client can send x-user-…, x-original-url or x-rewrite-url: remove it \
+                from this list";
+            check.warn("pass-headers", message);
+        }
+
         if headers
             .iter()
             .any(|(name, value)| is_unlikely_condition(name, value))
@@ -459,6 +468,7 @@ impl<'de> Deserialize<'de> for RouteSettings {
             check,
             path: path.clone(),
             auth_request: fields.auth_request,
+            passed_headers: fields.pass_headers.0,
             networks: Networks {
                 allow: fields.allow.0,
                 deny: fields.deny.0,

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 use catena_middleware::{client_address::Network, path::PathPattern};
 use catena_registry::{Scheme, ServiceName};
 use catena_util::de::quantity;
+use http::HeaderName;
 use serde::{Deserialize, Deserializer};
 
 use super::{
@@ -217,6 +218,14 @@ pub(super) struct Fields {
     /// Example: `{ path: /shop/**, service: shop, auth-request: { service: login, path: /check } }`
     #[serde(default)]
     pub(super) auth_request: AuthRequestSetting,
+    /// The headers that clients may send on this route, although an `auth-request` sets them. The route's
+    /// own `auth-request` and its upstream get the client's value, which nobody has verified.
+    ///
+    /// Default: none; such headers are removed on every route
+    ///
+    /// Example: `{ path: /blog/**, service: blog, pass-headers: [x-tenant] }`
+    #[serde(default)]
+    pub(super) pass_headers: ParsedList<HeaderName>,
     /// Changes to the headers for the upstream, as a table with the keys below. Values can have
     /// `{client}`, `{host}`, `{scheme}`, `{path}`, `{trace-id}` and the parameters of `path`.
     ///

@@ -16,6 +16,7 @@ use serde::{
 };
 
 use super::{Conditions, RouteSettings, Servers, auth_request::AuthRequestSetting};
+use crate::routing::identity::Vouchers;
 
 /// The routes of the gateway.
 #[derive(Clone, Debug, Default)]
@@ -54,10 +55,11 @@ impl RoutingSettings {
             .collect()
     }
 
-    /// The headers that an `auth-request` sets.
-    pub(crate) fn verified_headers(&self) -> HashSet<&HeaderName> {
-        let requests = self.routes.iter().filter_map(|route| route.auth_request());
-        requests.flat_map(|request| &request.headers).collect()
+    /// Whether an `auth-request` sets a header, and no route lets clients send it.
+    pub(crate) fn always_removes(&self, name: &HeaderName) -> bool {
+        let is_passed = |route: &Arc<RouteSettings>| route.passed_headers.contains(name);
+        Vouchers::of(self.listed()).is_some_and(|vouchers| vouchers.contains(name.as_str()))
+            && !self.routes.iter().any(is_passed)
     }
 
     /// The name of each route in logs and metrics: its path, and its hosts if other hosts have that path too.

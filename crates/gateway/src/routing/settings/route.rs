@@ -1,6 +1,6 @@
 //! [`RouteSettings`]: the settings of one route.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use catena_middleware::{
     chain::RouteRules,
@@ -9,10 +9,10 @@ use catena_middleware::{
 };
 use catena_registry::{Scheme, ServiceName};
 use catena_transcode::CallRules;
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use super::{
-    Address, AuthRequest, Conditions, Servers, Target, Template, auth_request::AuthRequestSetting,
+    AuthRequest, Conditions, Servers, Target, Template, auth_request::AuthRequestSetting,
     header_changes::HeaderChanges, networks::Networks, rewrite::Rewrite,
 };
 use crate::routing::{files::Folder, reply::Reply, shared_caches};
@@ -26,6 +26,8 @@ pub struct RouteSettings {
     pub(in crate::routing) conditions: Conditions,
     pub(in crate::routing) networks: Networks,
     pub(super) auth_request: AuthRequestSetting,
+    /// The verified headers that clients may send nevertheless.
+    pub(in crate::routing) passed_headers: Vec<HeaderName>,
     pub(in crate::routing) target: Target,
     /// The protocol that the instances speak, whatever they have registered.
     pub(in crate::routing) protocol: Option<Scheme>,
@@ -115,19 +117,6 @@ impl RouteSettings {
         }
     }
 
-    /// The upstreams that get its requests, or copies of them.
-    pub(in crate::routing) fn upstreams(&self) -> HashSet<Address> {
-        let names = self.target.service_names().into_iter();
-        let services = names.filter_map(|name| ServiceName::lenient(name).ok());
-        let services = services.chain(self.mirror.clone());
-
-        let mut upstreams = HashSet::from_iter(services.map(|name| Address::Service(name, None)));
-        if let Target::Url(servers) = &self.target {
-            upstreams.insert(Address::Url(servers.clone()));
-        }
-        upstreams
-    }
-
     /// The path that the upstream gets for the path of a request.
     pub(in crate::routing) fn upstream_path(&self, path: &str) -> String {
         let mut changed = match &self.rewrite {
@@ -178,13 +167,7 @@ impl RouteSettings {
         (self.is_block() || by_address || by_service) && !other.is_block()
     }
 
-    /// Whether this route lies inside a restricted one, and takes requests from it.
-    pub(in crate::routing) fn escapes(&self, restricted: &Self) -> bool {
-        let mut hosts = self.conditions.hosts.examples();
-        restricted.path.covers(&self.path) && hosts.any(|host| self.escapes_on(&host, restricted))
-    }
-
-    /// Like [`escapes`](Self::escapes) for one of its hosts, if the restricted path covers its path.
+    /// Whether this route takes requests for a host from a restricted route that covers its path.
     pub(super) fn escapes_on(&self, host: &str, restricted: &Self) -> bool {
         let (own, other) = (&self.conditions, &restricted.conditions);
         let precedence =

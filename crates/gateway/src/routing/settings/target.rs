@@ -45,18 +45,6 @@ impl Target {
         self.service_names().iter().any(|name| names.contains(name))
     }
 
-    /// Like [`overlaps`](Self::overlaps), but `shop` can also be the short name of `/company/shop/v1`.
-    pub(in crate::routing) fn may_share_instances(&self, other: &Self) -> bool {
-        let is_part = |short: &str, long: &str| long.split('/').any(|part| part == short);
-        let others = other.service_names();
-        let has_alias = |own: &&str| {
-            others
-                .iter()
-                .any(|other| is_part(own, other) || is_part(other, own))
-        };
-        self.overlaps(other) || self.service_names().iter().any(has_alias)
-    }
-
     /// The names of its services, or the URLs of its servers.
     pub(super) fn upstreams(&self) -> Vec<String> {
         match self {
