@@ -63,11 +63,18 @@ impl Login {
 }
 
 /// The same page, in a spelling that no login page can take for another site, as it could `//a.test`.
-/// oauth2-proxy also drops a return path with two slashes in its query.
 fn local_reference(uri: &str) -> String {
     let (path, query) = uri.split_at(uri.find('?').unwrap_or(uri.len()));
-    let path = path.trim_start_matches(['/', '\\']);
-    format!("/{path}{}", query.replace("//", "%2F%2F"))
+    let mut reference = format!("/{}", path.trim_start_matches(['/', '\\']));
+
+    // oauth2-proxy drops a return path that has `//`, `/./` or `/../`, also in its query.
+    for part in query.replace('\\', "%5C").split_inclusive('/') {
+        match part.strip_suffix('/') {
+            Some(dots @ ("" | "." | "..")) => reference.extend([dots, "%2F"]),
+            _ => reference.push_str(part),
+        }
+    }
+    reference
 }
 
 impl FromText for Login {
@@ -243,7 +250,9 @@ mod tests {
             ("/a/b?c=d", "/a/b?c=d"),
             ("//other.test/x", "/other.test/x"),
             ("/\\/other.test/x", "/other.test/x"),
-            ("/a?u=https://b.test/c", "/a?u=https:%2F%2Fb.test/c"),
+            ("/a?u=https://b.test/c", "/a?u=https:/%2Fb.test/c"),
+            ("/a?f=b/../c/./d", "/a?f=b/..%2Fc/.%2Fd"),
+            ("/a?f=b\\..\\c", "/a?f=b%5C..%5Cc"),
         ] {
             assert_eq!(local_reference(uri), expected);
         }
