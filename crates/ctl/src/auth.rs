@@ -273,6 +273,9 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
             audit::report_done(&*kv, "ctl-auth-replace-secrets", namespace, "").await;
         }
         Command::Revoke { subject } if !subject.is_empty() => {
+            for name in &subject {
+                refuse_user_id(&accounts, &tokens, name).await?;
+            }
             revoke_subjects(&tokens, &subject).await?;
             for name in &subject {
                 audit::report_done(&*kv, "ctl-auth-revoke", name, "").await;
@@ -333,6 +336,22 @@ async fn print_tokens(tokens: &ProgramTokens, subject: Option<&str>) -> Result<(
     Ok(())
 }
 
+/// Logs show `ISSUER|SUBJECT`. Revoking that text would succeed, and end no token.
+async fn refuse_user_id(accounts: &Accounts, tokens: &ProgramTokens, name: &str) -> Result<()> {
+    let Some((_issuer, subject)) = name.split_once('|') else {
+        return Ok(());
+    };
+    let all_accounts = accounts.list().await.map_err(with_causes)?;
+    let listed = tokens.list(Some(name)).await.map_err(with_causes)?;
+    ensure!(
+        all_accounts.iter().any(|account| account.name == name) || !listed.is_empty(),
+        "no account or program is named {name:?}; if Catena has issued the tokens, leave out the \
+         issuer: --subject {}; tokens of other issuers can only be revoked one by one",
+        shell_quoted(subject)
+    );
+    Ok(())
+}
+
 async fn revoke_subjects(tokens: &ProgramTokens, subjects: &[String]) -> Result<()> {
     ensure!(
         !subjects.iter().any(String::is_empty),
@@ -344,8 +363,7 @@ async fn revoke_subjects(tokens: &ProgramTokens, subjects: &[String]) -> Result<
             count => format!("{count} listed"),
         };
         crate::print(&format!(
-            "{subject}: all tokens and sessions are revoked ({listed}), except those of an issuer \
-             with `application: true`"
+            "{subject}: all tokens and sessions are revoked ({listed}), except those of other issuers"
         ));
     }
     Ok(())
