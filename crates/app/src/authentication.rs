@@ -11,9 +11,11 @@ use catena_client::Kv;
 use catena_config::{
     Config, ConfigOptions, Keyring, Outcome, Reader, Status, StoreOptions, WatchedValue,
 };
+use catena_middleware::path::holes::UnknownRoutes;
 use catena_util::task::spawn;
+use parking_lot::Mutex;
 use serde::de::IgnoredAny;
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, watch};
 
 use crate::{App, Settings, StartError, app::CONFIG_TIMEOUT};
 
@@ -114,7 +116,11 @@ pub(crate) struct Authentication {
     pub(crate) authenticator: Authenticator,
     /// Keeps the settings up to date, once a service has started.
     config: OnceCell<Config>,
+    /// The access rules in effect.
+    rules: RulesSender,
 }
+
+type RulesSender = watch::Sender<Option<Arc<AccessRules>>>;
 
 impl Authentication {
     pub(crate) fn new(source: AuthSource, authenticator: Authenticator) -> Self {
@@ -122,6 +128,7 @@ impl Authentication {
             source,
             authenticator,
             config: OnceCell::new(),
+            rules: RulesSender::default(),
         }
     }
 }
@@ -132,6 +139,19 @@ impl App {
     pub fn authenticator(&self) -> Option<Authenticator> {
         let authentication = self.inner.authentication.as_ref()?;
         Some(authentication.authenticator.clone())
+    }
+
+    /// The access rules in effect, which are missing until the settings are read. `None` without
+    /// authentication.
+    #[doc(hidden)]
+    pub fn access_rules(&self) -> Option<watch::Receiver<Option<Arc<AccessRules>>>> {
+        Some(self.inner.authentication.as_ref()?.rules.subscribe())
+    }
+
+    /// Whether the settings for authentication are in a file.
+    #[doc(hidden)]
+    pub fn has_auth_file(&self) -> bool {
+        matches!(self.inner.settings.auth, Some(AuthSource::File(_)))
     }
 
     /// Reads the settings for authentication, and follows their changes. A file must be valid. The
@@ -168,11 +188,18 @@ impl App {
                 Box::new(move || rejection(&status.borrow())),
             );
 
-            let authenticator = authentication.authenticator.clone();
+            let applier = Applier {
+                authenticator: authentication.authenticator.clone(),
+                rules: authentication.rules.clone(),
+                holes: Arc::default(),
+            };
+            let holes = applier.holes.clone();
+            self.report_failing_settings(APPLICATION, Box::new(move || holes.lock().clone()));
+
             // The service handles requests as soon as this function returns.
-            apply(&authenticator, &settings.load());
+            applier.apply(&settings.load());
             warn_of_misplaced_keys(&top_level.load());
-            spawn(follow(settings, authenticator));
+            spawn(applier.follow(settings));
             spawn(follow_top_level(top_level));
             Ok::<_, StartError>(config)
         });
@@ -216,26 +243,42 @@ fn rejection(status: &Status) -> Vec<(String, String)> {
     Vec::from_iter(is_rejected.then(|| ("--auth".to_owned(), cause.to_owned())))
 }
 
-/// Applies each change of the settings.
-async fn follow(mut settings: WatchedValue<Option<AuthSettings>>, authenticator: Authenticator) {
-    while let Ok(settings) = settings.changed().await {
-        apply(&authenticator, &settings);
-    }
+/// Puts the settings into effect.
+struct Applier {
+    authenticator: Authenticator,
+    rules: RulesSender,
+    /// The holes that the access rules have with any routes: their keys, and messages.
+    holes: Arc<Mutex<Vec<(String, String)>>>,
 }
 
-/// Applies settings. If they were deleted, the last ones stay in effect.
-fn apply(authenticator: &Authenticator, settings: &Option<AuthSettings>) {
-    match settings {
-        Some(settings) => {
-            for (key, message) in [settings.warnings(), settings.overlaps()].concat() {
-                warn_of(&format!("{TABLE}.{key}"), &message);
-            }
-            authenticator.apply(settings.clone());
+impl Applier {
+    async fn follow(self, mut settings: WatchedValue<Option<AuthSettings>>) {
+        while let Ok(settings) = settings.changed().await {
+            self.apply(&settings);
         }
-        None => tracing::warn!(
-            "authentication is required, but there are no settings for it: with --auth FILE, add the table {TABLE:?} to the file; \
-             with --auth store, publish a document with this table for the application {APPLICATION:?}"
-        ),
+    }
+
+    /// If the settings were deleted, the last ones stay in effect.
+    fn apply(&self, settings: &Option<AuthSettings>) {
+        let Some(settings) = settings else {
+            return tracing::warn!(
+                "authentication is required, but there are no settings for it: with --auth FILE, add the table {TABLE:?} to the file; \
+                 with --auth store, publish a document with this table for the application {APPLICATION:?}"
+            );
+        };
+        self.authenticator.apply(settings.clone());
+        let rules = settings.access_rules();
+        self.rules.send_replace(Some(Arc::new(rules.clone())));
+
+        for (key, message) in settings.warnings() {
+            warn_of(&format!("{TABLE}.{key}"), &message);
+        }
+        let list = rules.list();
+        let holes = list.holes(&UnknownRoutes).describe();
+        for (key, message) in holes.iter().chain(&list.advice()) {
+            warn_of(key, message);
+        }
+        *self.holes.lock() = holes;
     }
 }
 

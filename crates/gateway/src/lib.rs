@@ -77,7 +77,7 @@ pub use live::LiveFeatures;
 pub use module::GatewayModule;
 pub use routing::document::LiveFeatureSettings;
 #[doc(hidden)]
-pub use routing::survey::explain_access;
+pub use routing::{holes::stored_holes, survey::explain_access};
 #[doc(hidden)]
 pub use steps::STEPS;
 pub use transcode::annotated_routes;

@@ -211,15 +211,26 @@ impl Content {
     }
 
     fn holds(&self, compare: &pb::Compare) -> bool {
-        let is_supported = compare.result() == CompareResult::Equal && compare.range_end.is_empty();
-        assert!(is_supported, "the fake store does not support {compare:?}");
+        let holds_for = |kv: &KeyValueView| {
+            let order = match compare.target_union {
+                Some(TargetUnion::CreateRevision(revision)) => kv.create_revision.cmp(&revision),
+                Some(TargetUnion::ModRevision(revision)) => kv.mod_revision.cmp(&revision),
+                _ => panic!("the fake store compares only revisions"),
+            };
+            match compare.result() {
+                CompareResult::Equal => order.is_eq(),
+                CompareResult::NotEqual => order.is_ne(),
+                CompareResult::Less => order.is_lt(),
+                CompareResult::Greater => order.is_gt(),
+            }
+        };
 
-        let kv = self.keys.get(&compare.key).cloned().unwrap_or_default();
-        match compare.target_union {
-            Some(TargetUnion::CreateRevision(revision)) => kv.create_revision == revision,
-            Some(TargetUnion::ModRevision(revision)) => kv.mod_revision == revision,
-            _ => panic!("the fake store compares only revisions"),
+        let mut found: Vec<_> = self.keys.values().collect();
+        found.retain(|kv| covers(&compare.key, &compare.range_end, &kv.key));
+        if found.is_empty() {
+            return holds_for(&KeyValueView::default());
         }
+        found.into_iter().all(holds_for)
     }
 
     fn execute(&mut self, revision: i64, op: pb::RequestOp) -> Result<pb::ResponseOp> {

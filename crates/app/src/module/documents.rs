@@ -269,7 +269,11 @@ pub fn config_center(
             center = center.with_parser(module.name(), layers.defaults, parser);
         }
     }
-    center.with_parser("auth", json!({}), Arc::new(check_authentication))
+    center = center.with_parser("auth", json!({}), Arc::new(check_authentication));
+    match modules.iter().find_map(|module| module.invariant()) {
+        Some(invariant) => center.with_invariant(invariant),
+        None => center,
+    }
 }
 
 /// Checks the documents that `--auth store` follows.
@@ -281,8 +285,10 @@ fn check_authentication(reader: &Reader<'_>) -> Result<()> {
     for (path, warning) in settings.iter().flat_map(AuthSettings::warnings) {
         reader.warn(&format!("auth.{path}"), warning);
     }
-    for (path, advice) in settings.iter().flat_map(AuthSettings::overlaps) {
-        reader.advise(&format!("auth.{path}"), advice);
+    if let Some(settings) = &settings {
+        for (key, advice) in settings.access_rules().list().advice() {
+            reader.advise(&key, advice);
+        }
     }
     Ok(())
 }

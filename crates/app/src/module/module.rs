@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use catena_config::center::invariant::Invariant;
+
 use super::{
     Context, DocumentResult, Finding, Key, KnownNames, Lookup, ModuleSettings, Names, Reader,
     Values,
@@ -93,6 +95,12 @@ pub trait Module: Sync {
     /// Checks the values of [`tables`](Self::tables).
     fn check_tables(&self, _documents: &Reader<'_>) -> DocumentResult<()> {
         Ok(())
+    }
+
+    /// A condition on its table and those of other applications, which even a forced publication must
+    /// keep.
+    fn invariant(&self) -> Option<Invariant> {
+        None
     }
 
     /// Where its table names services and routes.

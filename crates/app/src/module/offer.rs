@@ -68,7 +68,7 @@ impl Offer {
 
     /// Records the offer, as soon as the store takes it.
     pub async fn record(self, kv: Arc<dyn Kv>, namespace: String) {
-        record(&*kv, key(&namespace), &self.0, ALL).await;
+        record_setting(&*kv, key(&namespace), &self.0, ALL).await;
     }
 
     /// Records the services that are left out, for collectors, which do not know the modules.
@@ -80,7 +80,7 @@ impl Offer {
                 names.push(module.registered_name());
             }
         }
-        record(&*kv, Self::omitted_key(&namespace), &names.join(","), "").await;
+        record_setting(&*kv, Self::omitted_key(&namespace), &names.join(","), "").await;
     }
 
     /// The key with the registered names of the services that are left out, separated by commas.
@@ -122,10 +122,11 @@ impl Offer {
 }
 
 /// Writes a key if its value differs, as soon as the store takes it. A missing key means `default`.
-async fn record(kv: &dyn Kv, key: String, text: &str, default: &'static str) {
+pub async fn record_setting(kv: &dyn Kv, key: String, text: &str, default: &str) {
     let write = async || {
         let found = kv.range(request::get(key.clone())).await?.kvs.pop();
-        if found.map_or(default.into(), |found| found.value()) != text {
+        let stored = found.map(|found| found.value());
+        if stored.as_deref().unwrap_or(default.as_bytes()) != text.as_bytes() {
             kv.put(request::put(key.clone(), text.to_owned())).await?;
         }
         Result::<()>::Ok(())
@@ -135,8 +136,8 @@ async fn record(kv: &dyn Kv, key: String, text: &str, default: &'static str) {
         if error.code() == tonic::Code::PermissionDenied {
             // The roles of earlier releases lack this key, and need none for the default.
             if text != default {
-                tracing::warn!(%error, "cannot record --gateway-built-in: run `catena ctl grant \
-                    gateway` again");
+                tracing::warn!(key, %error, "cannot record a setting of the gateway: run `catena ctl \
+                    grant gateway` again");
             }
             return;
         }

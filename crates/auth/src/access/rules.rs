@@ -5,8 +5,9 @@ use std::fmt;
 use catena_middleware::{
     admit::target::normalize,
     path::{
-        CheckedRules, HostPatterns, Inside, ListedRule, Methods, PathPattern, PathRules, Role,
-        RuleCheck, Scope, Spelling, find_gaps, repeated_hosts,
+        CheckedRules, HostPatterns, Methods, PathPattern, PathRules, RuleCheck, Scope, Spelling,
+        holes::{Inside, ListedRule, Role, RuleKind, RuleList},
+        repeated_hosts,
     },
 };
 use catena_util::de::{invalid, value};
@@ -190,16 +191,23 @@ impl AccessRules {
         self.rules.find_overlapping(spelling, host, rank, rank)
     }
 
-    /// The positions of the rules that probably cover less than they seem to, each with a warning.
-    pub(crate) fn gaps(&self) -> Vec<(usize, String)> {
-        let gaps = find_gaps(&Vec::from_iter(self.listed())).into_iter();
-        gaps.map(|(rule, warning)| (rule.position.unwrap_or_default(), warning))
-            .collect()
+    /// The rules from the settings that apply, prepared for the search for holes.
+    #[doc(hidden)]
+    pub fn list(&self) -> RuleList<'_, impl ListedRule + use<>> {
+        RuleList::new(&self.configured.rules)
     }
 
-    /// The rules from the settings that apply.
-    pub(crate) fn listed(&self) -> impl Iterator<Item = &Rule> {
-        self.configured.rules.iter()
+    /// The requests of each rule from the settings.
+    #[doc(hidden)]
+    pub fn scopes(&self) -> impl Iterator<Item = Scope<'_>> {
+        self.configured.rules.iter().map(Rule::scope)
+    }
+
+    /// The key of each rule from the settings, and a text that is the same for equal rules.
+    #[doc(hidden)]
+    pub fn texts(&self) -> impl Iterator<Item = (String, String)> {
+        let rules = self.configured.rules.iter();
+        rules.map(|rule| (rule.key(), rule.to_settings().to_string()))
     }
 
     /// The rules for a request, except catch-alls such as `/{*rest}`.
@@ -231,22 +239,13 @@ impl AccessRules {
     }
 
     /// The rules from the settings that apply, in the format of the settings.
-    pub(crate) fn to_settings(&self) -> Value {
-        let rules = self.configured.rules.iter().map(|rule| {
-            let mut table = json!({ "path": rule.path.as_str() });
-            if !rule.hosts.is_empty() {
-                table["hosts"] = rule.hosts.iter().collect();
-            }
-            if !rule.methods.is_empty() {
-                table["methods"] = rule.methods.iter().map(Method::as_str).collect();
-            }
-            match &rule.access {
-                Access::Token { scopes } => table["scopes"] = json!(scopes),
-                Access::Public | Access::PublicPage => table["public"] = json!(true),
-            }
-            table
-        });
-        rules.collect()
+    #[doc(hidden)]
+    pub fn to_settings(&self) -> Value {
+        self.configured
+            .rules
+            .iter()
+            .map(Rule::to_settings)
+            .collect()
     }
 }
 
@@ -265,7 +264,7 @@ pub(crate) struct Rule {
 }
 
 impl ListedRule for Rule {
-    const HOLDS_IN_OVERLAPS: bool = true;
+    const KIND: RuleKind = RuleKind::Access;
 
     fn scope(&self) -> Scope<'_> {
         Scope {
@@ -279,8 +278,12 @@ impl ListedRule for Rule {
         &self.written_path
     }
 
+    fn key(&self) -> String {
+        format!("auth.access.{}", self.position.unwrap_or_default())
+    }
+
     fn name(&self) -> String {
-        format!("the rule auth.access.{}", self.position.unwrap_or_default())
+        format!("the rule {}", self.key())
     }
 
     fn role(&self) -> Role {
@@ -294,16 +297,49 @@ impl ListedRule for Rule {
         self.access != other.access
     }
 
+    fn is_stricter_than(&self, other: Option<&Self>) -> bool {
+        let Access::Token { scopes: own } = &self.access else {
+            return false;
+        };
+        match other.map(|other| &other.access) {
+            Some(Access::Public | Access::PublicPage) => true,
+            Some(Access::Token { scopes }) if !scopes.is_empty() => {
+                !own.is_empty() && scopes.iter().any(|scope| !own.contains(scope))
+            }
+            // Without a rule, any valid token is sufficient too.
+            Some(Access::Token { .. }) | None => !own.is_empty(),
+        }
+    }
+
     fn inside(&self, other: &Self) -> Inside {
-        if self.differs_from(other) {
+        if self.is_stricter_than(Some(other)) {
             Inside::NeedsMethod
         } else {
             Inside::Intended
         }
     }
+
+    fn exception_for(&self, path: &PathPattern) -> String {
+        format!("add an access rule for exactly {}", path.as_str())
+    }
 }
 
 impl Rule {
+    fn to_settings(&self) -> Value {
+        let mut table = json!({ "path": self.path.as_str() });
+        if !self.hosts.is_empty() {
+            table["hosts"] = self.hosts.iter().collect();
+        }
+        if !self.methods.is_empty() {
+            table["methods"] = self.methods.iter().map(Method::as_str).collect();
+        }
+        match &self.access {
+            Access::Token { scopes } => table["scopes"] = json!(scopes),
+            Access::Public | Access::PublicPage => table["public"] = json!(true),
+        }
+        table
+    }
+
     pub(crate) fn is_understood(&self) -> bool {
         !self.check.has_warnings()
     }

@@ -38,7 +38,6 @@ mod template;
 
 use std::collections::BTreeSet;
 
-use catena_middleware::path::ListedRule;
 use catena_util::de::invalid;
 use issuer::has_prefix;
 pub(crate) use issuer::{ClaimNames, Issuer, with_prefix};
@@ -167,19 +166,10 @@ impl AuthSettings {
         warnings.collect()
     }
 
-    /// The access rules that overlap a different demand in part, or probably cover less than they seem
-    /// to: their keys, and an explanation.
-    pub fn overlaps(&self) -> Vec<(String, String)> {
-        let overlaps = self.access.gaps().into_iter();
-        overlaps
-            .map(|(position, message)| (format!("access.{position}"), message))
-            .collect()
-    }
-
-    /// The access rules, for comparisons with the routes.
+    /// The access rules.
     #[doc(hidden)]
-    pub fn access_rules(&self) -> Vec<&impl ListedRule> {
-        self.access.listed().collect()
+    pub fn access_rules(&self) -> &AccessRules {
+        &self.access
     }
 
     /// Whether clients can log in.

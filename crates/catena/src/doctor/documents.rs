@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use catena_app::module::{Finding, config_center};
 use catena_client::{Kv, pb::RangeRequest, request};
+use catena_gateway::stored_holes;
 use catena_registry::config::DocumentName;
 use futures_util::{StreamExt, stream};
 
@@ -42,5 +43,15 @@ pub(super) async fn check(store: &RemoteStore, namespace: &str) -> Vec<Finding> 
         Vec::from_iter(center.warnings(&name, None).await.into_iter().map(finding))
     };
     let checks = stream::iter(names).map(check).buffered(CONCURRENT_CHECKS);
-    checks.concat().await
+    let mut findings = checks.concat().await;
+
+    for (key, message) in stored_holes(center, namespace).await {
+        let remedy = "correct it: `catena status` fails while a request escapes a rule";
+        findings.push(Finding::warning(
+            "documents",
+            format!("{key}: {message}"),
+            remedy,
+        ));
+    }
+    findings
 }

@@ -12,10 +12,11 @@ use catena_collector::{
     Client,
     health::{self, Check, Quorum, State},
 };
+use catena_gateway::stored_holes;
 use catena_text::{printable, trim};
 use catena_util::{now_ms, task::spawn};
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{RemoteProbe, probe::read_quorum};
@@ -126,11 +127,13 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
     let collector = Client::new(&app);
     let documents = config_center(app.kv(), crate::modules::all(), None);
     let list = async |limit| {
-        let (checks, closed) = tokio::join!(
+        let (checks, closed, holes) = tokio::join!(
             health::list(&app, &collector, &declared, of_store(), limit),
             health::closed_sites(&documents, namespace, limit),
+            timeout(limit, stored_holes(&documents, namespace)),
         );
-        [checks, closed].concat()
+        let holes = unreported_holes(holes.unwrap_or_default(), &checks);
+        [checks, closed, holes].concat()
     };
     let checks = list(left).await;
 
@@ -139,6 +142,19 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
         return Ok(list(state.extend(TIME_LIMIT)).await);
     }
     Ok(checks)
+}
+
+/// A failed check for each hole in the stored rules that no running gateway has reported to a collector.
+fn unreported_holes(holes: Vec<(String, String)>, checks: &[Check]) -> Vec<Check> {
+    let is_reported = |message: &str| checks.iter().any(|check| check.detail == message);
+    let check = |(key, message): (String, String)| {
+        Check::new("rule", &key, message).with(State::Failure, "correct the setting")
+    };
+    let holes = holes.into_iter();
+    holes
+        .filter(|(_, message)| !is_reported(message))
+        .map(check)
+        .collect()
 }
 
 /// The client of the member that first serves a linearizable read. A client of all endpoints could

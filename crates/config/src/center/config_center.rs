@@ -11,8 +11,8 @@ use catena_client::{
 use futures_util::future::{BoxFuture, try_join};
 
 use super::{
-    Attributes, HistoryEntry, VerifiedAuthor, parsers::AppParser, review::Reviewer,
-    shared_watch::SharedWatches,
+    Attributes, HistoryEntry, VerifiedAuthor, invariant::InvariantCheck, parsers::AppParser,
+    review::Reviewer, shared_watch::SharedWatches,
 };
 use crate::{
     AppName, DocumentName, DocumentVersion, Error, Format, ListenerState, Meta, Result, SHARED,
@@ -35,6 +35,7 @@ pub struct ConfigCenter {
     pub(super) watches: SharedWatches,
     pub(super) parsers: Arc<Vec<AppParser>>,
     pub(super) reviewer: Option<Arc<dyn Reviewer>>,
+    pub(super) invariant: Option<Arc<InvariantCheck>>,
     pub(super) verified_author: Option<VerifiedAuthor>,
     /// Set by [`for_other_programs`](Self::for_other_programs).
     pub(super) attributes: Option<Attributes>,
@@ -60,6 +61,7 @@ impl ConfigCenter {
             watches: SharedWatches::default(),
             parsers: Arc::default(),
             reviewer: None,
+            invariant: None,
             verified_author: None,
             attributes: None,
             read_only_check: None,

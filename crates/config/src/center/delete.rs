@@ -9,6 +9,7 @@ use catena_runtime::unix_millis;
 use super::{
     ConfigCenter, Deletion, ExpectedVersion, HISTORY_MAX,
     config_center::not_found,
+    invariant::Edit,
     publish::{ATTEMPTS_MAX, conflict, expects, unchanged},
 };
 use crate::{DocumentName, Error, Result, documents::KeyKind};
@@ -51,11 +52,12 @@ impl ConfigCenter {
             }
 
             self.check_deletion(name).await?;
+            let others = self.check_invariant(Edit { name, new: None }).await?;
             self.complete_history(name, &stored).await?;
 
             let (no_other_deletion, record) = self.deletion_record(name, author).await?;
             let gray_rules = request::delete_prefix(name.prefix(KeyKind::Gray));
-            let txn = TxnRequest {
+            let mut txn = TxnRequest {
                 compare: vec![
                     unchanged(name, KeyKind::Document, &stored.content),
                     unchanged(name, KeyKind::Meta, &stored.meta),
@@ -69,6 +71,8 @@ impl ConfigCenter {
                 ],
                 failure: Vec::new(),
             };
+
+            txn.compare.extend(others);
 
             created_at = found;
             if self.send(txn).await? {

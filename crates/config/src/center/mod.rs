@@ -25,6 +25,8 @@ mod event_log;
 mod foreign;
 mod gray;
 mod history;
+#[doc(hidden)]
+pub mod invariant;
 mod parsers;
 mod publish;
 #[doc(hidden)]

@@ -15,6 +15,7 @@ use serde_json::Value;
 use super::{
     ConfigCenter,
     config_center::retry_compacted,
+    invariant::Edit,
     review::{Draft, Effect},
 };
 use crate::{
@@ -53,7 +54,8 @@ impl ConfigCenter {
     }
 
     /// The same centre without the checks of [`with_parser`](Self::with_parser), for documents that
-    /// are meant for a newer version of an application.
+    /// are meant for a newer version of an application. A document still cannot add a hole to the rules
+    /// of the gateway.
     #[must_use]
     pub fn without_parsers(mut self) -> Self {
         self.parsers = Arc::default();
@@ -61,8 +63,8 @@ impl ConfigCenter {
         self
     }
 
-    /// Checks new content with the parsers of the applications that would use it, and with the
-    /// reviewer. Returns the conditions under which the result holds.
+    /// Checks new content with the parsers of the applications that would use it, with the reviewer
+    /// and with the invariant. Returns the conditions under which the result holds.
     pub(super) async fn check_with_parsers(
         &self,
         name: &DocumentName,
@@ -70,12 +72,19 @@ impl ConfigCenter {
         content: &Bytes,
         is_gray: bool,
     ) -> Result<Vec<Compare>> {
-        let (draft, conditions) = self.draft(name, format, content, is_gray).await?;
+        let (draft, mut conditions) = self.draft(name, format, content, is_gray).await?;
         if let Some(reviewer) = &self.reviewer
             && let Some((path, message)) = reviewer.refusal(&draft).await
         {
             return Err(Error::explained(&path, message));
         }
+
+        let new = new_document(name, format, content, is_gray);
+        let edit = Edit {
+            name,
+            new: Some(&new),
+        };
+        conditions.extend(self.check_invariant(edit).await?);
         Ok(conditions)
     }
 
@@ -88,23 +97,11 @@ impl ConfigCenter {
         is_gray: bool,
     ) -> Result<(Draft<'a>, Vec<Compare>)> {
         let app = name.app().app();
-        let (application, profile, layer) = match app.split_once('@') {
-            Some((application, profile)) => (application, Some(profile), Layer::Profile),
-            None if app == SHARED => (app, None, Layer::Shared),
-            None => (app, None, Layer::App),
+        let (application, profile) = match app.split_once('@') {
+            Some((application, profile)) => (application, Some(profile)),
+            None => (app, None),
         };
-
-        let new = Document {
-            id: DocumentId {
-                layer: if is_gray { Layer::Gray } else { layer },
-                name: format!("{app}/{}", name.doc()).into(),
-            },
-            format,
-            bytes: content.clone(),
-            // Differs from every stored version.
-            version: u64::MAX,
-            at_ms: u64::MAX,
-        };
+        let new = new_document(name, format, content, is_gray);
 
         let (mut effects, mut conditions) = (Vec::new(), Vec::new());
         let unused = self.unused(name).await;
@@ -151,7 +148,7 @@ impl ConfigCenter {
     /// Refuses to delete a document that others need. Processes would keep them all until their next
     /// start, and would then start without the others too.
     pub(super) async fn check_deletion(&self, name: &DocumentName) -> Result<()> {
-        let deleted = format!("{}/{}", name.app().app(), name.doc());
+        let deleted = full_name(name);
         let unused = self.unused(name).await;
         for parser in self.parsers.iter().filter(|parser| parser.reads(name)) {
             if unused.contains(&&*parser.application) {
@@ -172,7 +169,7 @@ impl ConfigCenter {
 
     /// Reads the documents of a scope, and adds the conditions that they are unchanged. The weakest
     /// layers are left out as far as the publisher has no permission to read them.
-    async fn read_others(
+    pub(super) async fn read_others(
         &self,
         mut scope: Scope,
         conditions: &mut Vec<Compare>,
@@ -199,6 +196,32 @@ impl ConfigCenter {
     }
 }
 
+/// A version of a document that is not stored yet.
+fn new_document(name: &DocumentName, format: Format, content: &Bytes, is_gray: bool) -> Document {
+    let app = name.app().app();
+    let layer = match app {
+        _ if is_gray => Layer::Gray,
+        _ if app.contains('@') => Layer::Profile,
+        SHARED => Layer::Shared,
+        _ => Layer::App,
+    };
+    Document {
+        id: DocumentId {
+            layer,
+            name: full_name(name).into(),
+        },
+        format,
+        bytes: content.clone(),
+        // Differs from every stored version.
+        version: u64::MAX,
+        at_ms: u64::MAX,
+    }
+}
+
+fn full_name(name: &DocumentName) -> String {
+    format!("{}/{}", name.app().app(), name.doc())
+}
+
 /// The condition that no key with this prefix was written after a revision.
 fn unchanged_since(prefix: String, revision: i64) -> Compare {
     let range = request::get_prefix(prefix);
@@ -210,7 +233,7 @@ fn unchanged_since(prefix: String, revision: i64) -> Compare {
 }
 
 impl AppParser {
-    fn reads(&self, name: &DocumentName) -> bool {
+    pub(super) fn reads(&self, name: &DocumentName) -> bool {
         [SHARED, &self.application].contains(&name.app().app())
     }
 
@@ -244,6 +267,29 @@ impl AppParser {
             }
         }
         faults
+    }
+
+    /// The application's table in a running process, before a change and after it.
+    pub(super) fn tables(
+        &self,
+        stored: Vec<Document>,
+        fallbacks: Fallbacks,
+        edit: Option<Edit<'_>>,
+    ) -> (Value, Value) {
+        let table = |applier: &Applier| applier.current().load().tree[&self.application].clone();
+        let Ok((mut applier, _watched)) = self.start(stored.clone(), fallbacks) else {
+            return Default::default();
+        };
+
+        let before = table(&applier);
+        if let Some(Edit { name, new }) = edit {
+            let (mut after, changed) = (stored, full_name(name));
+            after.retain(|document| *document.id.name != changed);
+            after.extend(new.cloned());
+            applier.confirm();
+            applier.apply(Source::Store, after);
+        }
+        (before, table(&applier))
     }
 
     /// The stored documents, merged.

@@ -37,7 +37,7 @@ pub(crate) fn resolve(tree: &Value) -> Result<Value> {
     resolve_or(tree, None)
 }
 
-/// As [`resolve`], but a key that does not exist has the value [`UNKNOWN`].
+/// As [`resolve`], but a key that does not exist has a value that begins with [`UNKNOWN`].
 pub(crate) fn resolve_known(tree: &Value) -> Result<Value> {
     resolve_or(tree, Some(UNKNOWN))
 }
@@ -172,6 +172,8 @@ impl Resolver<'_> {
                 self.chain.pop();
                 Ok(value)
             }
+            // The key tells the unknown values of a document apart.
+            (None, Some(UNKNOWN)) => Ok(Value::String(format!("{UNKNOWN}{key}"))),
             (None, Some(default)) => self.resolve_value(path, &Value::String(default.to_owned())),
             (None, None) => Err(Error::Unresolved {
                 path: path.to_owned(),

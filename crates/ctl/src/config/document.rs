@@ -168,7 +168,7 @@ pub(crate) struct AuthorArg {
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct ForceArg {
     /// Publish even if a built-in service of this version would refuse the document, for example
-    /// because it has settings of a newer version
+    /// because it has settings of a newer version; a request that escapes a rule is still refused
     #[arg(long)]
     force: bool,
 }

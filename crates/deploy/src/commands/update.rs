@@ -25,7 +25,7 @@ pub(super) fn update(directory: &Directory, force: bool, days: u32) -> Result<St
         checks::orders_stay(&plan)?;
     }
 
-    for warning in checks::gaps_of_access_rules(directory)? {
+    for warning in checks::holes_of_access_rules(directory)? {
         print_to_stderr(format_args!("warning: {warning}"));
     }
 

@@ -6,7 +6,8 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use catena_app::auth::AuthSettings;
+use catena_app::auth::AccessRules;
+use catena_middleware::path::holes::{Holes, UnknownRoutes};
 use serde::Deserialize;
 
 use super::{
@@ -69,22 +70,42 @@ pub(crate) fn settings_are_valid(directory: &Directory, plan: &Plan, check: Chec
     Ok(())
 }
 
-/// The warnings about access rules that cover less than they seem to.
-pub(crate) fn gaps_of_access_rules(directory: &Directory) -> Result<Vec<String>> {
-    #[derive(Deserialize)]
-    struct File {
-        auth: AuthSettings,
+/// Fails if the access rules have a hole that those of the machines lack. Only the gateways can find the
+/// holes that depend on the routes.
+pub(crate) fn access_rules_add_no_hole(directory: &Directory, plan: &Plan) -> Result<()> {
+    let mut added = holes_of(&directory.admin())?;
+    let mut has_earlier_rules = false;
+    for folder in plan.machines() {
+        has_earlier_rules |= folder.path.join(AUTH_FILE).exists();
+        added = added.without(&holes_of(&folder.path)?);
     }
 
-    let text = read_if_exists(&directory.admin().join(AUTH_FILE))?.unwrap_or_default();
-    // Only a machine can read a file with placeholders. It logs the same warnings.
-    let Ok(File { auth }) = serde_yaml_ng::from_str(&text) else {
-        return Ok(Vec::new());
-    };
-    let gaps = auth.overlaps().into_iter();
-    Ok(gaps
-        .map(|(key, warning)| format!("{AUTH_FILE}: auth.{key}: {warning}"))
-        .collect())
+    let lines = describe(&added);
+    if has_earlier_rules && !lines.is_empty() {
+        bail!(lines.join("\n"));
+    }
+    Ok(())
+}
+
+/// A line for each access rule with a hole.
+pub(crate) fn holes_of_access_rules(directory: &Directory) -> Result<Vec<String>> {
+    Ok(describe(&holes_of(&directory.admin())?))
+}
+
+fn describe(holes: &Holes) -> Vec<String> {
+    let described = holes.describe().into_iter();
+    described
+        .map(|(key, message)| format!("{AUTH_FILE}: {key}: {message}"))
+        .collect()
+}
+
+/// The holes in the access rules of a folder.
+fn holes_of(folder: &Path) -> Result<Holes> {
+    let text = read_if_exists(&folder.join(AUTH_FILE))?.unwrap_or_default();
+    let file: serde_yaml_ng::Value = serde_yaml_ng::from_str(&text).unwrap_or_default();
+    // Only a machine can read rules with placeholders. It reports the same holes.
+    let rules = AccessRules::deserialize(&file["auth"]["access"]).unwrap_or_default();
+    Ok(rules.list().holes(&UnknownRoutes))
 }
 
 /// Fails if a machine would stop using its SQLite files with orders.

@@ -75,6 +75,7 @@ pub(crate) fn checked_plan(
 ) -> Result<Plan> {
     let plan = plan(directory, description, token)?;
     checks::nothing_is_edited(directory, &plan)?;
+    checks::access_rules_add_no_hole(directory, &plan)?;
     checks::settings_are_valid(directory, &plan, check_by_program)?;
     Ok(plan)
 }

@@ -12,7 +12,7 @@ use catena_renewal::{Renewals, is_renewal_of, now};
 use super::fixtures::{BINARY, describe, message};
 use crate::disk::{
     authority::read_certificate,
-    checks::gaps_of_access_rules,
+    checks::{access_rules_add_no_hole, holes_of_access_rules},
     directory::Directory,
     folders::{self, add_client},
     renewals::renew_all,
@@ -156,14 +156,20 @@ fn only_other_machines_can_renew_a_certificate_and_for_thirty_years() {
 }
 
 #[test]
-fn access_rule_that_is_no_prefix_gets_a_warning() {
+fn new_hole_in_the_access_rules_is_refused_and_an_old_one_gets_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let directory = create(&dir.path().join("new"), "a").unwrap();
-    assert_eq!(gaps_of_access_rules(&directory).unwrap(), [""; 0]);
+    let plan = folders::plan(&directory, describe("a", "").unwrap(), None).unwrap();
+    assert_eq!(holes_of_access_rules(&directory).unwrap(), [""; 0]);
 
     let file = directory.admin().join("auth.yaml");
     let rule = "  access: [{ path: /admin/, scopes: [admin] }]\n";
     fs::write(&file, fs::read_to_string(&file).unwrap() + rule).unwrap();
-    let warnings = gaps_of_access_rules(&directory).unwrap().concat();
-    assert!(warnings.contains("write /admin/{*rest}"), "{warnings}");
+    let error = message(access_rules_add_no_hole(&directory, &plan));
+    assert!(error.contains("write /admin/{*rest}"), "{error}");
+
+    let machine = plan.machines()[0];
+    fs::copy(&file, machine.path.join("auth.yaml")).unwrap();
+    access_rules_add_no_hole(&directory, &plan).unwrap();
+    assert_eq!(holes_of_access_rules(&directory).unwrap(), [error]);
 }

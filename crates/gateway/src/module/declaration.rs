@@ -9,6 +9,7 @@ use catena_app::{
         PortFlag, Reader, Values, check_address,
     },
 };
+use catena_config::center::invariant::Invariant;
 use catena_middleware::observe::AccessFormat;
 
 use super::{start::start, tables};
@@ -16,7 +17,7 @@ use crate::{
     LiveFeatureSettings, NAME, admin,
     https::{Certificates, redirect_address},
     key_places::KEY_PLACES,
-    routing::{EXTERNAL, document::cross_checks},
+    routing::{EXTERNAL, document::cross_checks, holes},
     settings::{ACCESS_LOG, ACCESS_LOG_FORMAT, GLOBAL_ENDPOINTS, REGION, SETTINGS, START_PAGE},
     transcode::{annotated_routes, own_paths},
 };
@@ -103,9 +104,13 @@ impl Module for GatewayModule {
     #[inline]
     fn check_tables(&self, documents: &Reader<'_>) -> DocumentResult<()> {
         for (key, warning) in cross_checks::advice(&Self::read_tables(documents)?) {
-            documents.advise(&format!("{NAME}.{key}"), warning);
+            documents.advise(&key, warning);
         }
         Ok(())
+    }
+
+    fn invariant(&self) -> Option<Invariant> {
+        Some(holes::INVARIANT)
     }
 
     fn names(&self) -> Names {

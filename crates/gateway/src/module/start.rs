@@ -23,7 +23,7 @@ use crate::{
     nacos,
     obstacles::Obstacles,
     readiness,
-    routing::StartPage,
+    routing::{StartPage, holes::Monitor},
     settings::{
         CALL_TIMEOUT, NACOS_SEPARATE_GROUPS, REGION, START_PAGE, connection_limits, head_limits,
         limits, route_options,
@@ -68,6 +68,7 @@ pub(super) async fn start(context: &Context<'_>) -> Result<RunningService, Start
     }
 
     let center = catena_app::module::config_center(app.kv(), context.modules(), Some(app));
+    let holes = Monitor::start(context, center.clone());
     let modules = context.modules().iter().map(|module| module.name());
     let nacos = nacos::Server::new(app, center.clone(), modules.collect())
         .separate_groups(settings.get(&NACOS_SEPARATE_GROUPS));
@@ -106,6 +107,7 @@ pub(super) async fn start(context: &Context<'_>) -> Result<RunningService, Start
             }
             features.apply_with(&documents.tables, route_options(&documents.settings));
             obstacles.apply(&documents.tables);
+            holes.apply(&documents.tables);
             for_hosts.set_hosts(documents.tables.routes.hosts());
             if !documents.tables.routes.rows().is_empty() {
                 has_routes.cancel();

@@ -40,20 +40,23 @@ pub(super) fn table_reader(
     obstacles: Arc<Obstacles>,
 ) -> impl Fn(&Reader<'_>) -> DocumentResult<LiveFeatureSettings> + use<> {
     let authenticator = context.app().authenticator();
-
     move |documents| {
         let tables = read(documents)?;
         for (key, problem) in obstacles.find(&tables) {
             documents.advise(&key, problem);
         }
 
-        let compare =
-            |auth: Option<&AuthSettings>| Some(cross_checks::about_access_rules(&tables, auth?));
+        let compare = |auth: Option<&AuthSettings>| {
+            Some(cross_checks::about_access_rules(
+                &tables,
+                auth?.access_rules(),
+            ))
+        };
         let about_access = authenticator
             .as_ref()
             .and_then(|it| it.with_settings(compare));
         for (key, warning) in about_access.unwrap_or_default() {
-            documents.advise(&format!("{NAME}.{key}"), warning);
+            documents.advise(&key, warning);
         }
         Ok(tables)
     }

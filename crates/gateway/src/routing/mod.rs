@@ -32,6 +32,7 @@
 //! |---|---|
 //! | `settings` | the settings above |
 //! | `document` | the routes with the other tables, and the checks that they fit together |
+//! | `holes` | finds the requests that escape a restriction, an access rule or a rate limit |
 //! | `decision` | decides which route gets a request, and whether it is refused |
 //! | `table` | finds the routes that match a request |
 //! | `own_endpoints` | keeps broad routes from taking over logins, and from exposing `/metrics` |
@@ -52,6 +53,7 @@ pub(crate) mod document;
 mod files;
 mod forward;
 mod found_route;
+pub(crate) mod holes;
 mod identity;
 mod options;
 mod own_endpoints;

@@ -147,7 +147,7 @@ impl Restrictions {
             let has_other_method = spelling.method() != request.method();
             let rules = find(spelling).into_iter();
             rules.filter(move |rule| {
-                has_other_method || !(rule.route.is_block() && rule.route.is_catch_all())
+                has_other_method || !(rule.route.is_block() && rule.route.path.is_catch_all())
             })
         });
         let of_file = FileAlias::of(request).iter().flat_map(|alias| {

@@ -300,23 +300,3 @@ fn route_that_bypasses_a_single_writer_gets_a_warning() {
     let keys = Vec::from_iter(settings.warnings().into_iter().map(|(key, _)| key));
     assert_eq!(keys, ["4.single-writer", "5.single-writer"]);
 }
-
-#[test]
-fn open_route_below_a_restricted_one_gets_a_warning() {
-    let settings = settings(json!([
-        {"path": "/admin/{*rest}", "host": "a.example", "service": "a", "allow": "10.0.0.0/8"},
-        {"path": "/{*rest}", "service": "a"},
-        {"path": "/admin/{*rest}", "service": "a"},
-        {"path": "/admin/login", "service": "a", "allow": "::/0"},
-        {"path": "/admin/other", "host": "b.example", "service": "a"},
-        {"path": "/admin/upload", "service": "a"},
-        {"path": "/admin/{*rest}", "host": "a.example", "service": "b", "headers": {"x-canary": "1"}},
-    ]));
-    let keys = Vec::from_iter(settings.warnings().into_iter().map(|(key, _)| key));
-    assert_eq!(keys, ["6.path"]);
-
-    // These are for other hosts too, so the restriction holds for them.
-    let gaps = catena_middleware::path::find_gaps(&settings.listed());
-    let overlapping = gaps.into_iter().map(|(route, _)| route.position);
-    assert_eq!(Vec::from_iter(overlapping), [3, 5]);
-}

@@ -13,7 +13,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use super::warnings::warnings_of;
+use super::holes::remarks;
 use crate::LiveFeatureSettings;
 
 /// A table of the gateway's document.
@@ -251,7 +251,7 @@ async fn examples_of_the_manual_cause_no_warning() {
         let tables = read_tables(table)
             .await
             .unwrap_or_else(|error| panic!("{}: {error}\n{text}", page.display()));
-        let mut found = warnings_of(&tables, access.unwrap_or(&json!([])));
+        let mut found = remarks(&tables, access.unwrap_or(&json!([])));
         let refusals = [
             tables.routes.warnings(),
             tables.policies.warnings(),

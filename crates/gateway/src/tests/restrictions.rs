@@ -1,4 +1,5 @@
 //! The promise: a restriction holds for every request that it matches, unless a rule inside it matches too.
+//! And a document that can be published has no such inner rule, unless it is a written exception.
 //!
 //! The model knows nothing of precedence or trees. For it, a pattern is the set of paths that it matches.
 
@@ -13,12 +14,15 @@ use super::{
         echo_service::{EchoService, Message},
         http_client::Client,
     },
-    warnings::warnings,
+    holes::holes,
 };
 use crate::routing::survey::{Outcome, Setup, Survey, describe_request};
 
 const DOCUMENTS: u64 = 60;
 const REQUESTS: usize = 20;
+
+/// How many documents are searched for holes, which needs no gateway.
+const CHECKED_DOCUMENTS: u64 = 400;
 
 /// From the widest to the narrowest. Each host of a request matches the patterns up to its position.
 const HOST_PATTERNS: [Option<&str>; 3] = [None, Some("*.localhost"), Some("shop.localhost")];
@@ -33,6 +37,8 @@ struct Rule {
     /// `None` for all methods.
     method: Option<&'static str>,
     is_restriction: bool,
+    /// Whether an open route says that it is open. An open access rule always does.
+    says_open: bool,
 }
 
 #[derive(Debug)]
@@ -42,12 +48,14 @@ struct Request {
     path: Vec<&'static str>,
 }
 
-#[derive(Debug, PartialEq)]
-enum Verdict {
-    Refused,
-    /// It passes a restriction of its method, through a rule that does not name that method.
-    PassesWithWarning,
-    Passes,
+/// What the rules are.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    /// Routes, of which the restrictions have `allow` or `auth-request`.
+    Route,
+    /// Routes, of which the restrictions have a fixed status.
+    Block,
+    Access,
 }
 
 fn matches(pattern: &[&str], path: &[&str]) -> bool {
@@ -70,6 +78,19 @@ fn all_paths() -> Vec<Vec<&'static str>> {
     paths
 }
 
+fn all_requests() -> impl Iterator<Item = Request> {
+    all_paths().into_iter().flat_map(|path| {
+        let on_host = move |host| {
+            METHODS.map(|method| Request {
+                method,
+                host,
+                path: path.clone(),
+            })
+        };
+        (0..HOSTS.len()).flat_map(on_host)
+    })
+}
+
 impl Rule {
     fn paths(&self) -> BTreeSet<Vec<&'static str>> {
         let paths = all_paths().into_iter();
@@ -90,21 +111,68 @@ impl Rule {
     }
 }
 
-fn verdict(rules: &[Rule], request: &Request) -> Verdict {
-    let matching = Vec::from_iter(rules.iter().filter(|rule| rule.applies_to(request)));
-    let mut verdict = Verdict::Passes;
-    for restriction in matching.iter().filter(|rule| rule.is_restriction) {
-        let exceptions = Vec::from_iter(matching.iter().filter(|rule| rule.is_inside(restriction)));
-        if exceptions.is_empty() {
-            return Verdict::Refused;
+/// Whether a restriction matches the request, and no rule inside that restriction does.
+fn is_refused(rules: &[Rule], request: &Request) -> bool {
+    let matching: Vec<_> = rules
+        .iter()
+        .filter(|rule| rule.applies_to(request))
+        .collect();
+    let mut restrictions = matching.iter().filter(|rule| rule.is_restriction);
+    restrictions.any(|strict| !matching.iter().any(|rule| rule.is_inside(strict)))
+}
+
+/// A restriction that a served request escapes without a written exception: on its own host, or because the
+/// request names another host than that of the restriction. All rules are for one site.
+fn escaped<'a>(rules: &'a [Rule], request: &Request, kind: Kind) -> Option<&'a Rule> {
+    let matching: Vec<_> = rules
+        .iter()
+        .filter(|rule| rule.applies_to(request))
+        .collect();
+    let is_written = |rule: &Rule, strict: &Rule| match kind {
+        Kind::Route => rule.says_open,
+        // Such a block only refuses what no other route takes.
+        Kind::Block if strict.pattern == ["**"] => {
+            rule.says_open || strict.method.is_none() || rule.method.is_some()
+        }
+        Kind::Block => rule.says_open,
+        Kind::Access => strict.method.is_none() || rule.method.is_some(),
+    };
+
+    let is_escaped = |strict: &&Rule| {
+        if strict.applies_to(request) {
+            // A restriction inside takes the place of this one.
+            let ends_it = |rule: &&Rule| {
+                rule.is_inside(strict) && (rule.is_restriction || is_written(rule, strict))
+            };
+            return !matching.iter().any(ends_it);
         }
 
-        let is_silent = |rule: &&&Rule| rule.method.is_none() && !rule.is_restriction;
-        if restriction.method.is_some() && exceptions.iter().all(is_silent) {
-            verdict = Verdict::PassesWithWarning;
-        }
-    }
-    verdict
+        let on_its_host = Request {
+            host: strict.host,
+            path: request.path.clone(),
+            ..*request
+        };
+        let has_no_site = kind == Kind::Block && strict.pattern == ["**"];
+        let is_for_other_hosts = |rule: &&Rule| {
+            rule.paths().is_subset(&strict.paths())
+                && (rule.is_restriction || rule.says_open || kind == Kind::Access)
+                && (kind != Kind::Access || rule.pattern != ["**"])
+        };
+        // An escape from such a rule is found when that rule has its turn.
+        let repeats_it =
+            |rule: &&Rule| rule.is_restriction && strict.paths().is_subset(&rule.paths());
+        strict.applies_to(&on_its_host)
+            && !matching.iter().any(repeats_it)
+            && !rules
+                .iter()
+                .any(|rule| rule.applies_to(&on_its_host) && rule.is_inside(strict))
+            && !has_no_site
+            && !matching.iter().any(is_for_other_hosts)
+    };
+    rules
+        .iter()
+        .filter(|rule| rule.is_restriction)
+        .find(is_escaped)
 }
 
 /// The first rule matches everything.
@@ -114,6 +182,7 @@ fn draw_rules(random: &mut StdRng) -> Vec<Rule> {
         host: 0,
         method: None,
         is_restriction: false,
+        says_open: false,
     }];
     for _ in 0..7 {
         let mut pattern = [":x", ":y"]
@@ -131,6 +200,7 @@ fn draw_rules(random: &mut StdRng) -> Vec<Rule> {
                 .choose(random)
                 .unwrap(),
             is_restriction: random.random_bool(0.4),
+            says_open: random.random_bool(0.6),
         };
         let repeats = |other: &Rule| {
             (&other.pattern, other.host, other.method) == (&rule.pattern, rule.host, rule.method)
@@ -142,13 +212,15 @@ fn draw_rules(random: &mut StdRng) -> Vec<Rule> {
     rules
 }
 
-/// Each rule gets the keys of `open` or of `restricted`.
-fn document(rules: &[Rule], [open, restricted]: &[Value; 2]) -> Value {
+/// Each rule gets the keys of `silent`, `open` or `restricted`.
+fn document(rules: &[Rule], [silent, open, restricted]: &[Value; 3]) -> Value {
     Value::from_iter(rules.iter().map(|rule| {
         let keys = if rule.is_restriction {
             restricted
-        } else {
+        } else if rule.says_open {
             open
+        } else {
+            silent
         };
         let mut table = keys.clone();
         table["path"] = format!("/{}", rule.pattern.join("/")).into();
@@ -185,43 +257,47 @@ async fn send_disguised(
     (format!("{method} {target} {headers:?}"), response.status)
 }
 
-/// `apply` puts a list of rules into effect, and returns whether it gets a warning or a refusal.
-async fn compare(gateway: &TestGateway, kinds: [Value; 2], apply: impl Fn(&Value) -> bool) {
+async fn status_of(client: &mut Client, request: &Request) -> u16 {
+    let target = format!("/{}", request.path.join("/"));
+    let headers = [("host", HOSTS[request.host])];
+    client
+        .call_with(request.method, &target, &headers, "")
+        .await
+        .status
+}
+
+fn draw_requests(random: &mut StdRng) -> Vec<Request> {
+    let paths = all_paths();
+    let mut request = || Request {
+        method: METHODS.choose(random).unwrap(),
+        host: random.random_range(0..HOSTS.len()),
+        path: paths.choose(random).unwrap().clone(),
+    };
+    (0..REQUESTS).map(|_| request()).collect()
+}
+
+/// `apply` puts a list of rules into effect, whether or not it has holes.
+async fn compare(gateway: &TestGateway, keys: &[Value; 3], apply: impl Fn(&Value)) {
     let mut client = gateway.client().await;
     for seed in 0..DOCUMENTS {
         let mut random = StdRng::seed_from_u64(seed);
         let rules = draw_rules(&mut random);
-        let document = document(&rules, &kinds);
-        let warns_of_escapes = apply(&document);
+        let document = document(&rules, keys);
+        apply(&document);
 
-        for path in all_paths().choose_multiple(&mut random, REQUESTS) {
-            let request = Request {
-                method: METHODS.choose(&mut random).unwrap(),
-                host: random.random_range(0..HOSTS.len()),
-                path: path.clone(),
-            };
-            let target = format!("/{}", path.join("/"));
-            let headers = [("host", HOSTS[request.host])];
-            let status = client
-                .call_with(request.method, &target, &headers, "")
-                .await
-                .status;
-
-            let verdict = verdict(&rules, &request);
-            let agrees = match verdict {
-                Verdict::Refused => [401, 403].contains(&status),
-                Verdict::PassesWithWarning => status == 200 && warns_of_escapes,
-                Verdict::Passes => status == 200,
-            };
+        for request in draw_requests(&mut random) {
+            let status = status_of(&mut client, &request).await;
+            let is_refused = is_refused(&rules, &request);
+            let expected: &[u16] = if is_refused { &[401, 403] } else { &[200] };
             assert!(
-                agrees,
-                "the model disagrees: {request:?} is {verdict:?}, but gets {status}: {document}"
+                expected.contains(&status),
+                "the model disagrees: {request:?} gets {status}: {document}"
             );
 
-            if verdict == Verdict::Refused {
+            if is_refused {
                 let (sent, status) = send_disguised(&mut client, &request, &mut random).await;
                 assert!(
-                    [401, 403].contains(&status),
+                    expected.contains(&status),
                     "the model disagrees: {sent} gets {status}: {document}"
                 );
             }
@@ -229,10 +305,27 @@ async fn compare(gateway: &TestGateway, kinds: [Value; 2], apply: impl Fn(&Value
     }
 }
 
-fn has_escape(warnings: &[String]) -> bool {
-    warnings
-        .iter()
-        .any(|warning| warning.contains("list the `methods`"))
+/// The keys of silent, open and restricted routes, for each kind of restriction.
+fn route_keys(shop: &str, login: &str) -> [(Kind, [Value; 3]); 3] {
+    let silent = json!({"url": shop});
+    let open = json!({"url": shop, "allow": "::/0", "auth-request": "off"});
+    [
+        (Kind::Block, json!({"status": 403})),
+        (Kind::Route, json!({"url": shop, "allow": "192.0.2.0/24"})),
+        (
+            Kind::Route,
+            json!({"url": shop, "auth-request": {"url": login, "path": "/check"}}),
+        ),
+    ]
+    .map(|(kind, restricted)| (kind, [silent.clone(), open.clone(), restricted]))
+}
+
+fn access_keys() -> [Value; 3] {
+    [
+        json!({"public": true}),
+        json!({"public": true}),
+        json!({"scopes": ["admin"]}),
+    ]
 }
 
 /// G1.
@@ -242,19 +335,8 @@ async fn restricted_routes_agree_with_the_model() {
     let (shop, login) = (EchoService::start().await, EchoService::start().await);
     login.respond_with(Message::new("401", &[]));
 
-    for restricted in [
-        json!({"status": 403}),
-        json!({"url": shop.url(), "allow": "192.0.2.0/24"}),
-        json!({"url": shop.url(), "auth-request": {"url": login.url(), "path": "/check"}}),
-    ] {
-        let apply = |routes: &Value| {
-            gateway.set_routes(routes.clone());
-            let parsed: crate::routing::RoutingSettings =
-                serde_json::from_value(routes.clone()).unwrap();
-            let is_refused = !parsed.warnings().is_empty();
-            is_refused || has_escape(&warnings(&json!({"routes": routes}), &json!([])))
-        };
-        compare(&gateway, [json!({"url": shop.url()}), restricted], apply).await;
+    for (_, keys) in route_keys(&shop.url(), &login.url()) {
+        compare(&gateway, &keys, |routes| gateway.set_routes(routes.clone())).await;
     }
 }
 
@@ -263,17 +345,50 @@ async fn restricted_routes_agree_with_the_model() {
 async fn access_rules_agree_with_the_model() {
     let gateway = TestGateway::with_authentication().await;
     gateway.set_routes(json!([{"path": "/**", "status": 200}]));
-
-    let apply = |rules: &Value| {
-        gateway.set_access(rules.clone());
-        has_escape(&warnings(&json!({}), rules))
-    };
-    compare(
-        &gateway,
-        [json!({"public": true}), json!({"scopes": ["admin"]})],
-        apply,
-    )
+    compare(&gateway, &access_keys(), |rules| {
+        drop(gateway.set_access(rules.clone()))
+    })
     .await;
+}
+
+/// G4. The two tests above show that the gateway serves the requests that the model does not refuse.
+#[test]
+fn no_request_escapes_a_published_document_without_a_written_exception() {
+    let access = (Kind::Access, access_keys());
+    for (kind, keys) in route_keys("http://shop", "http://login")
+        .into_iter()
+        .chain([access])
+    {
+        let mut published = 0;
+        for seed in 0..CHECKED_DOCUMENTS {
+            let mut random = StdRng::seed_from_u64(seed);
+            let mut rules = draw_rules(&mut random);
+            rules.truncate(random.random_range(2..=6));
+            let document = document(&rules, &keys);
+
+            let found = if kind == Kind::Access {
+                holes(
+                    &json!({"routes": [{"path": "/**", "status": 200}]}),
+                    &document,
+                )
+            } else {
+                holes(&json!({"routes": document}), &json!([]))
+            };
+            if !found.is_empty() || !rules.iter().any(|rule| rule.is_restriction) {
+                continue;
+            }
+
+            published += 1;
+            for request in all_requests().filter(|request| !is_refused(&rules, request)) {
+                let escaped = escaped(&rules, &request, kind);
+                assert_eq!(
+                    escaped, None,
+                    "the model disagrees: {request:?} passes {document}"
+                );
+            }
+        }
+        assert!(published > CHECKED_DOCUMENTS / 10, "{kind:?}: {published}");
+    }
 }
 
 /// G6.
@@ -292,7 +407,7 @@ async fn explanation_agrees_with_the_gateway() {
     let mut client = gateway.client().await;
     for seed in 0..DOCUMENTS {
         let mut random = StdRng::seed_from_u64(seed);
-        let drawn = [(); 2].map(|()| kinds.choose(&mut random).unwrap().clone());
+        let drawn = [(); 3].map(|()| kinds.choose(&mut random).unwrap().clone());
         // Without the catch-all, some requests have no route.
         let rules = &draw_rules(&mut random)[seed as usize % 2..];
         let site = json!({"host": HOST_PATTERNS[2], "maintenance": random.random_bool(0.3)});

@@ -353,7 +353,7 @@ async fn only_listed_proxies_are_believed() {
     }
 }
 
-/// G8.
+/// G9.
 #[tokio::test]
 async fn allow_and_deny_refuse_the_client_of_a_proxy_unless_proxies_are_declared() {
     let routes = json!([

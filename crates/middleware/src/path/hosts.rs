@@ -74,10 +74,10 @@ impl HostPatterns {
         closest.map(str::len)
     }
 
-    /// A host for each pattern. If all hosts match, it is the empty host, which no pattern names.
-    pub fn examples(&self) -> impl Iterator<Item = String> {
-        let any = self.is_empty().then_some("");
-        self.iter().chain(any).map(Self::example_of)
+    /// The patterns. If all hosts match, the only item is the empty host, which no pattern names. A lookup
+    /// of a pattern such as `*.example.com` finds the rules for all of its hosts.
+    pub fn or_any(&self) -> impl Iterator<Item = &str> {
+        self.iter().chain(self.is_empty().then_some(""))
     }
 
     /// A host that matches a pattern.

@@ -11,24 +11,20 @@
 //! one for `/files/*.js`, is no error. [`RuleCheck`] reports it as a warning.
 
 mod check;
-mod gaps;
+#[doc(hidden)]
+pub mod holes;
 mod host_map;
 mod hosts;
 mod methods;
 mod overlap;
 mod pattern;
 mod rules;
-mod scope_index;
 mod spelling;
-#[cfg(test)]
-mod tests;
 mod tree;
 
 #[doc(hidden)]
 pub use check::repeated_hosts;
 pub use check::{CheckedRules, RuleCheck};
-#[doc(hidden)]
-pub use gaps::{Inside, ListedRule, Role, find_gaps};
 #[doc(hidden)]
 pub use host_map::HostMap;
 #[doc(hidden)]
@@ -40,8 +36,6 @@ pub use pattern::PathPattern;
 #[doc(hidden)]
 pub use pattern::Segment;
 pub use rules::PathRules;
-#[doc(hidden)]
-pub use scope_index::ScopeIndex;
 #[doc(hidden)]
 pub use spelling::{FileAlias, FileAliases, Spelling};
 pub use tree::PathTree;

@@ -18,18 +18,37 @@ pub struct Scope<'a> {
     pub methods: &'a [Method],
 }
 
+/// The methods that a check tries for a rule without `methods`.
+const USUAL_METHODS: [Method; 6] = [
+    Method::GET,
+    Method::POST,
+    Method::PUT,
+    Method::PATCH,
+    Method::DELETE,
+    Method::OPTIONS,
+];
+
 impl Scope<'_> {
-    pub(super) fn accepts(self, method: &Method) -> bool {
-        self.methods.is_empty() || self.methods.contains(method)
+    /// Whether the rule is for a method. `GET` includes `HEAD`.
+    pub fn accepts(self, method: &Method) -> bool {
+        self.methods.is_empty()
+            || self.methods.contains(method)
+            || (method == Method::HEAD && self.methods.contains(&Method::GET))
     }
 
-    /// A method that both rules are for.
-    pub(super) fn shared_method(self, other: Scope<'_>) -> Option<Method> {
-        let named = self.methods.iter().chain(other.methods);
-        let mut methods = named.chain([&Method::GET]);
-        methods
-            .find(|method| self.accepts(method) && other.accepts(method))
-            .cloned()
+    /// The methods that both rules are for. If both are for all methods, these are the usual ones.
+    pub fn shared_methods(self, other: Scope<'_>) -> Vec<Method> {
+        let mut shared = Vec::new();
+        for method in USUAL_METHODS
+            .iter()
+            .chain(self.methods)
+            .chain(other.methods)
+        {
+            if self.accepts(method) && other.accepts(method) && !shared.contains(method) {
+                shared.push(method.clone());
+            }
+        }
+        shared
     }
 }
 
@@ -40,11 +59,25 @@ impl PathPattern {
         covers(self.segments(), other.segments())
     }
 
-    /// A path that matches, with `unnamed` in place of each parameter and of the rest.
+    /// The pattern for the paths that both patterns match.
+    #[doc(hidden)]
+    pub fn intersection(&self, other: &Self) -> Option<Self> {
+        intersection(self.segments(), other.segments()).map(Self::of_segments)
+    }
+
+    /// Whether it matches all paths.
+    #[doc(hidden)]
+    pub fn is_catch_all(&self) -> bool {
+        matches!(self.segments(), [Segment::Rest(_)])
+    }
+
+    /// A path that matches, with `unnamed` in place of each parameter. Below a fixed folder, it has one entry.
     #[doc(hidden)]
     pub fn example(&self, unnamed: &str) -> String {
         let mut segments = self.segments().to_vec();
-        if let Some(last @ Segment::Rest(_)) = segments.last_mut() {
+        if let [.., Segment::Literal(_), last @ Segment::Rest(_)] | [last @ Segment::Rest(_)] =
+            &mut segments[..]
+        {
             *last = Segment::Parameter(String::new());
         }
         example(&segments, unnamed)
@@ -105,7 +138,7 @@ fn covers_segment(wide: &Segment, narrow: &Segment) -> bool {
 }
 
 /// The pattern for the paths that both patterns match.
-pub(super) fn intersection(left: &[Segment], right: &[Segment]) -> Option<Vec<Segment>> {
+fn intersection(left: &[Segment], right: &[Segment]) -> Option<Vec<Segment>> {
     match (left, right) {
         ([Segment::Rest(_), ..], rest) | (rest, [Segment::Rest(_), ..]) => Some(rest.to_vec()),
         ([], []) => Some(Vec::new()),

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::spelling::fold_case;
+use super::{overlap::spell, spelling::fold_case};
 use crate::admit::target::decode;
 
 /// The most segments of a pattern. It limits the depth of the recursion in `tree.rs`.
@@ -160,6 +160,26 @@ impl PathPattern {
             "a part of this path looks like a pattern, but matches only itself: write {id} for a whole segment \
              and {*rest} at the end, each name once; percent-encode a character that is meant literally",
         )
+    }
+
+    pub(super) fn of_segments(segments: Vec<Segment>) -> Self {
+        Self {
+            text: spell(&segments),
+            segments,
+            uses_alias: false,
+        }
+    }
+
+    /// The pattern without empty segments, as restrictions match it.
+    #[doc(hidden)]
+    pub fn normalized(&self) -> Self {
+        let empty = Segment::Literal(String::new());
+        let mut segments = self.segments.clone();
+        segments.retain(|segment| *segment != empty);
+        if segments.is_empty() {
+            segments.push(empty);
+        }
+        Self::of_segments(segments)
     }
 
     /// The pattern with its literal segments in lower case.

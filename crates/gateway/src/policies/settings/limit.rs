@@ -66,6 +66,18 @@ pub(crate) enum LimitBy {
     Route,
 }
 
+impl LimitSettings {
+    /// Whether requests that keep to this limit keep to the rate of the other one too.
+    pub(super) fn implies(&self, other: &Self) -> bool {
+        (&self.by, &self.scopes) == (&other.by, &other.scopes)
+            && self
+                .exempt
+                .iter()
+                .all(|network| other.exempt.contains(network))
+            && self.rate.interval() >= other.rate.interval()
+    }
+}
+
 impl Rate {
     fn parse(text: &str) -> Option<Self> {
         let (count, period) = catena_text::rate(text).ok()?;

@@ -3,7 +3,7 @@
 mod limit;
 mod path;
 
-use catena_middleware::path::{CheckedRules, ListedRule, repeated_hosts};
+use catena_middleware::path::{CheckedRules, holes::ListedRule, repeated_hosts};
 use serde::{Deserialize, Deserializer};
 
 pub(crate) use limit::{LimitBy, LimitSettings};

@@ -4,7 +4,10 @@ use std::{num::NonZeroUsize, thread};
 
 use catena_middleware::{
     admit::target::normalize,
-    path::{HostPatterns, Inside, ListedRule, Methods, PathPattern, Role, RuleCheck, Scope},
+    path::{
+        HostPatterns, Methods, PathPattern, RuleCheck, Scope,
+        holes::{Inside, ListedRule, Role, RuleKind},
+    },
 };
 use catena_util::de::{invalid, value};
 use http::Method;
@@ -209,7 +212,7 @@ impl<'de> Deserialize<'de> for PathPolicy {
 }
 
 impl ListedRule for PathPolicy {
-    const HOLDS_IN_OVERLAPS: bool = false;
+    const KIND: RuleKind = RuleKind::Policy;
 
     fn scope(&self) -> Scope<'_> {
         Scope {
@@ -223,12 +226,16 @@ impl ListedRule for PathPolicy {
         &self.path
     }
 
+    fn key(&self) -> String {
+        format!("gateway.policies.paths.{}.path", self.position)
+    }
+
     fn name(&self) -> String {
         format!("the policy paths.{}", self.position)
     }
 
     fn role(&self) -> Role {
-        if self.limits.is_empty() && self.pool.is_none() {
+        if self.limits.is_empty() {
             Role::Opens
         } else {
             Role::Restricts
@@ -239,16 +246,32 @@ impl ListedRule for PathPolicy {
         (&self.limits, self.pool) != (&other.limits, other.pool)
     }
 
+    fn is_stricter_than(&self, other: Option<&Self>) -> bool {
+        let others = other.map_or(&[][..], |other| &other.limits);
+        let is_kept = |own| others.iter().any(|other| other.implies(own));
+        !self.limits.iter().all(is_kept)
+    }
+
     fn inside(&self, other: &Self) -> Inside {
+        let ends_limits = other.names_limits && other.limits.is_empty();
         // A policy without any setting can only be an exception.
         let has_other_purpose = other.pool.is_some() || other.is_critical || other.permits_jobs;
-        if self.limits.is_empty() || self.limits == other.limits {
+        if ends_limits || !self.is_stricter_than(Some(other)) {
             Inside::Intended
+        } else if self.limits_everyone() && !other.limits.is_empty() && !other.limits_everyone() {
+            Inside::Lost("add a limit without `scopes` here, for all other clients")
         } else if has_other_purpose && !other.names_limits {
             Inside::Lost("repeat its `limits` here, or write `limits: []` if that is intended")
         } else {
             Inside::NeedsMethod
         }
+    }
+
+    fn exception_for(&self, path: &PathPattern) -> String {
+        format!(
+            "add a policy for exactly {} with the `limits` that it should have",
+            path.as_str()
+        )
     }
 }
 
@@ -268,6 +291,10 @@ impl PathPolicy {
             names_limits: false,
             check: RuleCheck::default(),
         }
+    }
+
+    fn limits_everyone(&self) -> bool {
+        self.limits.iter().any(|limit| limit.scopes.is_empty())
     }
 
     /// The name in errors and metrics, such as `POST /users`.

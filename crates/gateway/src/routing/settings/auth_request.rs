@@ -45,7 +45,7 @@ pub(in crate::routing) struct Login(String);
 
 impl Login {
     /// Its path, unless it is a URL.
-    pub(super) fn local_path(&self) -> Option<&str> {
+    pub(in crate::routing) fn local_path(&self) -> Option<&str> {
         self.0
             .split('?')
             .next()

@@ -29,11 +29,6 @@ impl Conditions {
         self.accepts(method) && self.accepts_headers(headers)
     }
 
-    /// Whether both have a method in common.
-    pub(super) fn share_method(&self, other: &Self) -> bool {
-        self.methods.is_empty() || self.methods.iter().any(|method| other.accepts(method))
-    }
-
     /// Orders the routes of one path as the table does. `None` if the route is for other hosts or headers.
     pub(in crate::routing) fn rank(&self, host: &str, headers: &HeaderMap) -> Option<usize> {
         let length = self.hosts.rank(host)?;

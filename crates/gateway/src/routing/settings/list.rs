@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use catena_middleware::path::{CheckedRules, ListedRule, ScopeIndex};
+use catena_middleware::path::{CheckedRules, holes::ListedRule};
 use catena_util::de::invalid;
 use http::HeaderName;
 use serde::{
@@ -15,7 +15,7 @@ use serde::{
     de::{SeqAccess, Visitor, value::SeqAccessDeserializer},
 };
 
-use super::{Conditions, RouteSettings, Servers, auth_request::AuthRequestSetting};
+use super::{Conditions, RouteSettings, Servers};
 use crate::routing::identity::Vouchers;
 
 /// The routes of the gateway.
@@ -80,12 +80,11 @@ impl RoutingSettings {
             })
     }
 
-    /// The positions of the routes whose `fallback` is for one exact path at the top of a folder.
-    pub(crate) fn exact_fallbacks(&self) -> impl Iterator<Item = (usize, &str)> {
+    /// The keys and paths of the routes whose `fallback` is for one exact path at the top of a folder.
+    pub(crate) fn exact_fallbacks(&self) -> impl Iterator<Item = (String, &str)> {
         self.routes.iter().filter_map(|route| {
             let path = route.path.as_str();
-            (route.folder()?.fallback.is_some() && path.ends_with('/'))
-                .then_some((route.position, path))
+            (route.folder()?.fallback.is_some() && path.ends_with('/')).then(|| (route.key(), path))
         })
     }
 
@@ -126,63 +125,6 @@ fn warn_about_shared_hosts(routes: &mut [RouteSettings]) {
             route.check.warn("path", message);
         }
     }
-}
-
-/// Finds open routes below a route with `allow`, `deny` or `auth-request`.
-fn warn_about_lost_restrictions(routes: &mut [RouteSettings]) {
-    let asks = |route: &RouteSettings| route.auth_request().is_some();
-    let is_silent = |route: &RouteSettings| route.auth_request == AuthRequestSetting::Absent;
-    for index in escaping(routes, asks, is_silent) {
-        let message = "this route takes requests from a route with `auth-request`, and asks \
-            nobody: repeat the setting, or set `auth-request: off` if that is intended";
-        routes[index].check.warn("path", message);
-    }
-
-    let limits_addresses =
-        |route: &RouteSettings| route.is_restriction() && route.networks.restricts();
-    let is_silent = |route: &RouteSettings| !route.networks.restricts();
-    for index in escaping(routes, limits_addresses, is_silent) {
-        let message = "this route takes requests from a route with `allow` or `deny`, and is open \
-            to all clients: repeat the restriction, or set `allow: \"::/0\"` if that is intended";
-        routes[index].check.warn("path", message);
-    }
-}
-
-/// The positions of the routes that take requests from a restricted route, and say nothing about that.
-fn escaping(
-    routes: &[RouteSettings],
-    is_restricted: fn(&RouteSettings) -> bool,
-    is_silent: fn(&RouteSettings) -> bool,
-) -> Vec<usize> {
-    let restricted = routes.iter().filter(|route| is_restricted(route));
-    let restricted = ScopeIndex::from_iter(restricted.map(|route| (route.position, route.scope())));
-
-    let escapes = |route: &&RouteSettings| {
-        route.conditions.hosts.examples().any(|host| {
-            let around = || {
-                restricted
-                    .covering(&route.path, &host)
-                    .map(|index| &routes[index])
-            };
-            // The restriction of a method can be repeated for the path of this route.
-            let is_kept = |method| {
-                around().any(|other| {
-                    other.conditions.methods.contains(method)
-                        && other.conditions() == 0
-                        && route.path.covers(&other.path)
-                        && other.conditions.hosts.rank(&host) >= route.conditions.hosts.rank(&host)
-                        && !route.escapes_on(&host, other)
-                })
-            };
-            around().any(|other| {
-                let methods = &other.conditions.methods;
-                route.escapes_on(&host, other)
-                    && (methods.is_empty() || !methods.iter().all(is_kept))
-            })
-        })
-    };
-    let silent = routes.iter().filter(|route| is_silent(route));
-    silent.filter(escapes).map(|route| route.position).collect()
 }
 
 /// Finds the routes through which all regions would write to an upstream that has a single writer.
@@ -269,7 +211,6 @@ impl<'de> Visitor<'de> for RoutesVisitor {
         warn_about_several_writers(&mut routes);
         warn_about_shared_hosts(&mut routes);
         warn_about_shared_names(&mut routes);
-        warn_about_lost_restrictions(&mut routes);
 
         let checked = CheckedRules::new(routes, |route| {
             let conditions = Conditions {

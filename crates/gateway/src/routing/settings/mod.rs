@@ -4,11 +4,11 @@
 mod auth_request;
 mod calls;
 mod conditions;
-mod detours;
 mod fields;
 mod header_changes;
 mod keys;
 mod list;
+mod listed_rule;
 mod networks;
 mod rewrite;
 mod route;

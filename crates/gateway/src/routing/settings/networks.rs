@@ -30,11 +30,44 @@ impl Networks {
     /// An unknown client could be any, so only a route that allows all addresses admits it.
     pub(in crate::routing) fn admits(&self, client: Option<IpAddr>) -> bool {
         let Some(client) = client else {
-            let has_all = |network: &Network| Network::parse("::/0") == Some(*network);
-            return self.deny.is_empty()
-                && (self.allow.is_empty() || self.allow.iter().any(has_all));
+            return self.deny.is_empty() && (self.allow.is_empty() || self.allows_everything());
         };
         let has_client = |list: &[Network]| list.iter().any(|network| network.contains(client));
         (self.allow.is_empty() || has_client(&self.allow)) && !has_client(&self.deny)
+    }
+
+    fn allows_everything(&self) -> bool {
+        self.allow.iter().any(Network::is_everything)
+    }
+
+    /// Whether it has an `allow` that leaves some addresses out.
+    pub(super) fn has_allowlist(&self) -> bool {
+        !self.allow.is_empty() && !self.allows_everything()
+    }
+
+    /// Whether it admits no address of a network.
+    fn refuses(&self, network: &Network) -> bool {
+        let overlaps = |allowed: &Network| allowed.covers(network) || network.covers(allowed);
+        self.deny.iter().any(|denied| denied.covers(network))
+            || (!self.allow.is_empty() && !self.allow.iter().any(overlaps))
+    }
+
+    /// Whether it can refuse a client that `other` admits.
+    pub(super) fn is_stricter_than(&self, other: &Self) -> bool {
+        let is_allowed = |network| self.allow.iter().any(|allowed| allowed.covers(network));
+        let allows_less =
+            self.has_allowlist() && (other.allow.is_empty() || !other.allow.iter().all(is_allowed));
+        allows_less || !self.deny.iter().all(|denied| other.refuses(denied))
+    }
+
+    /// Whether `other` admits a denied network, although its `allow` names neither that network nor all
+    /// addresses.
+    pub(super) fn loses_denial_in(&self, other: &Self) -> bool {
+        let is_lost = |denied: &Network| {
+            let is_wider = |allowed: &Network| allowed.covers(denied);
+            let is_admitted = other.allow.is_empty() || other.allow.iter().any(is_wider);
+            is_admitted && !other.refuses(denied) && !other.allow.contains(denied)
+        };
+        !other.allows_everything() && self.deny.iter().any(is_lost)
     }
 }

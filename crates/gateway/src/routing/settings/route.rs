@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use catena_middleware::{
     chain::RouteRules,
     gateway_request::ConfiguredRoute,
-    path::{Inside, ListedRule, PathPattern, Role, RuleCheck, Scope, Segment},
+    path::{PathPattern, RuleCheck},
 };
 use catena_registry::{Scheme, ServiceName};
 use catena_transcode::CallRules;
@@ -142,14 +142,10 @@ impl RouteSettings {
         }
     }
 
-    pub(in crate::routing) fn is_catch_all(&self) -> bool {
-        matches!(self.path.segments(), [Segment::Rest(_)])
-    }
-
     /// Whether it has a fixed 4xx status. A catch-all with 404 only says that no route is left.
     pub(crate) fn is_block(&self) -> bool {
         match self.target {
-            Target::Reply(Reply::Text(StatusCode::NOT_FOUND, _)) => !self.is_catch_all(),
+            Target::Reply(Reply::Text(StatusCode::NOT_FOUND, _)) => !self.path.is_catch_all(),
             Target::Reply(Reply::Text(status, _)) => status.is_client_error(),
             _ => false,
         }
@@ -158,26 +154,6 @@ impl RouteSettings {
     /// Whether it refuses some or all clients.
     pub(in crate::routing) fn is_restriction(&self) -> bool {
         self.is_block() || !self.networks.admits(None) || self.auth_request().is_some()
-    }
-
-    /// Whether it can refuse a client that the other route serves.
-    pub(super) fn is_stricter_than(&self, other: &Self) -> bool {
-        let by_address = !self.networks.admits(None) && self.networks != other.networks;
-        let by_service = self.auth_request().is_some() && self.auth_request != other.auth_request;
-        (self.is_block() || by_address || by_service) && !other.is_block()
-    }
-
-    /// Whether this route takes requests for a host from a restricted route that covers its path.
-    pub(super) fn escapes_on(&self, host: &str, restricted: &Self) -> bool {
-        let (own, other) = (&self.conditions, &restricted.conditions);
-        let precedence =
-            |conditions: &Conditions| (!conditions.hosts.is_empty(), conditions.count());
-        let restricted_rank = other.hosts.rank(host);
-        !matches!(self.target, Target::Reply(_))
-            && restricted_rank.is_some()
-            && own.hosts.rank(host) >= restricted_rank
-            && (!self.path.covers(&restricted.path) || precedence(own) >= precedence(other))
-            && own.share_method(other)
     }
 
     /// The route that passes the same requests on to the gateways of another region, unchanged.
@@ -195,60 +171,6 @@ impl RouteSettings {
                 ..self.forwarding
             },
             ..self.clone()
-        }
-    }
-}
-
-impl ListedRule for RouteSettings {
-    const HOLDS_IN_OVERLAPS: bool = true;
-
-    // Routes often come from the locations of nginx.
-    const EXPECTS_PREFIXES: bool = true;
-
-    fn scope(&self) -> Scope<'_> {
-        Scope {
-            path: &self.path,
-            hosts: &self.conditions.hosts,
-            methods: &self.conditions.methods,
-        }
-    }
-
-    fn written_path(&self) -> &str {
-        self.path.as_str()
-    }
-
-    fn name(&self) -> String {
-        format!("the restriction of routes.{}", self.position)
-    }
-
-    fn role(&self) -> Role {
-        match &self.target {
-            _ if self.is_restriction() => Role::Restricts,
-            Target::Services(_) | Target::Url(_) | Target::Annotated(_) | Target::Folder(_) => {
-                Role::Serves
-            }
-            Target::Grpc(_) | Target::Reply(_) => Role::Other,
-        }
-    }
-
-    fn conditions(&self) -> usize {
-        self.conditions.headers.len() + self.conditions.cookies.len()
-    }
-
-    fn differs_from(&self, other: &Self) -> bool {
-        if self.is_restriction() {
-            self.is_stricter_than(other)
-        } else {
-            !self.has_target_of(other)
-        }
-    }
-
-    fn inside(&self, other: &Self) -> Inside {
-        // A route inside the other kinds of restriction is refused unless it says that it is an exception.
-        if self.is_block() && !other.is_block() {
-            Inside::NeedsMethod
-        } else {
-            Inside::Intended
         }
     }
 }

@@ -46,7 +46,7 @@ impl Target {
     }
 
     /// The names of its services, or the URLs of its servers.
-    pub(super) fn upstreams(&self) -> Vec<String> {
+    pub(in crate::routing) fn upstreams(&self) -> Vec<String> {
         match self {
             Self::Url(servers) => servers.urls.iter().map(BaseUrl::to_string).collect(),
             _ => self
@@ -213,10 +213,6 @@ pub(in crate::routing) struct BaseUrl(Endpoint);
 impl BaseUrl {
     pub(super) fn is_secure(&self) -> bool {
         self.0.scheme.is_secure()
-    }
-
-    pub(in crate::routing) fn endpoint(&self) -> &Endpoint {
-        &self.0
     }
 
     /// The address for HTTP and for gRPC requests.

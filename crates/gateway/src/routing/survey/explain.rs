@@ -12,7 +12,7 @@ use catena_middleware::{
     admit::target,
     client_address::known_client,
     observe::Peer,
-    path::{FileAlias, ListedRule, host},
+    path::{FileAlias, holes::ListedRule, host},
 };
 use http::{Method, Request, StatusCode, header};
 

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use catena_app::auth::{AuthSettings, Requirement};
+use catena_app::auth::Requirement;
 use catena_middleware::{
     Result,
-    path::{HostPatterns, ListedRule, PathPattern},
+    path::{HostPatterns, PathPattern},
 };
 use futures_util::{StreamExt, stream};
 use http::{Method, Request, header};
@@ -211,8 +211,12 @@ impl Survey {
     /// Whether an access rule is for only some paths of a route.
     fn has_rules_inside(&self, route: &RouteSettings, host: &str) -> bool {
         let host = example_host(host);
-        let rules = self.setup.auth.iter().flat_map(AuthSettings::access_rules);
-        rules.map(ListedRule::scope).any(|rule| {
+        let mut rules = self
+            .setup
+            .auth
+            .iter()
+            .flat_map(|auth| auth.access_rules().scopes());
+        rules.any(|rule| {
             rule.hosts.rank(&host).is_some()
                 && route.path.covers(rule.path)
                 && !rule.path.covers(&route.path)

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use catena_app::auth::{AccessRules, AuthSettings};
 use catena_client::Kv;
 use catena_config::{AppName, ConfigCenter};
 use catena_registry::Registry;
@@ -13,6 +14,7 @@ use crate::{
     routing::{
         decision::{Decider, GatewayFacts},
         document::cross_checks,
+        holes::find_holes,
     },
 };
 
@@ -79,22 +81,24 @@ impl Survey {
         self.set_failing_settings(failing.collect());
     }
 
-    /// The settings that probably do not do what their author has meant, each with its key.
+    /// The settings that have a hole, or probably do not do what their author has meant, each with its key.
     pub fn warnings(&self) -> Vec<String> {
-        let mut of_gateway = cross_checks::advice(&self.tables);
-        let mut of_auth = Vec::new();
-        if let Some(auth) = &self.setup.auth {
-            of_gateway.extend(cross_checks::about_access_rules(&self.tables, auth));
-            of_auth = auth.overlaps();
-        }
-
-        let of_gateway = of_gateway
-            .iter()
-            .map(|(key, text)| format!("{NAME}.{key}: {text}"));
-        let of_auth = of_auth
-            .iter()
-            .map(|(key, text)| format!("auth.{key}: {text}"));
-        of_gateway.chain(of_auth).collect()
+        let none = AccessRules::new();
+        let access = self
+            .setup
+            .auth
+            .as_ref()
+            .map_or(&none, AuthSettings::access_rules);
+        let warnings = [
+            find_holes(&self.tables, access).describe(),
+            cross_checks::advice(&self.tables),
+            cross_checks::about_access_rules(&self.tables, access),
+            access.list().advice(),
+        ];
+        let warnings = warnings.iter().flatten();
+        warnings
+            .map(|(key, text)| format!("{key}: {text}"))
+            .collect()
     }
 
     /// Whether the gateways are assumed to check tokens.

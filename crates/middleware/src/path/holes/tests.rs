@@ -4,9 +4,8 @@ use std::cell::Cell;
 
 use http::Method;
 
-use super::{
-    HostPatterns, Inside, ListedRule, PathPattern, PathRules, Role, Scope, Spelling, find_gaps,
-};
+use super::{Inside, ListedRule, Role, RuleKind, RuleList, UnknownRoutes};
+use crate::path::{HostPatterns, PathPattern, PathRules, Scope, Spelling};
 
 thread_local! {
     /// How often a rule was looked at.
@@ -26,7 +25,7 @@ struct Rule {
 }
 
 impl ListedRule for Rule {
-    const HOLDS_IN_OVERLAPS: bool = true;
+    const KIND: RuleKind = RuleKind::Route;
 
     fn scope(&self) -> Scope<'_> {
         LOOKS.set(LOOKS.get() + 1);
@@ -41,6 +40,10 @@ impl ListedRule for Rule {
         self.path.as_str()
     }
 
+    fn key(&self) -> String {
+        String::new()
+    }
+
     fn name(&self) -> String {
         String::new()
     }
@@ -51,6 +54,14 @@ impl ListedRule for Rule {
 
     fn differs_from(&self, other: &Self) -> bool {
         self.role != other.role
+    }
+
+    fn is_stricter_than(&self, other: Option<&Self>) -> bool {
+        other.is_none_or(|other| self.differs_from(other))
+    }
+
+    fn exception_for(&self, _path: &PathPattern) -> String {
+        String::new()
     }
 
     fn inside(&self, _other: &Self) -> Inside {
@@ -106,7 +117,11 @@ fn check_of_a_list_grows_linearly() {
     for layout in LAYOUTS {
         let [few, many] = [200, 2000].map(|pairs| {
             let rules = rules(layout, pairs);
-            count_looks(|| assert!(find_gaps(&Vec::from_iter(&rules)).is_empty(), "{layout:?}"))
+            count_looks(|| {
+                let list = RuleList::new(&rules);
+                assert_eq!(list.holes(&UnknownRoutes).describe(), [], "{layout:?}");
+                assert_eq!(list.advice(), [], "{layout:?}");
+            })
         });
         assert!(
             many <= 11 * few,
