@@ -261,6 +261,8 @@ async fn removed_member_is_refused_when_it_comes_back() {
     let removed = cluster.running.remove(2);
     let id = removed.identity.member_id;
 
+    // With an empty log, it would call nobody after its return, and so never learn of its removal.
+    put_with_retry(&removed.node, "second").await;
     removed.stop().await;
     loop {
         if cluster.running[0].node.remove_member(id).await.is_ok() {
