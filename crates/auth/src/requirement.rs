@@ -144,9 +144,7 @@ impl Requirement {
             for rule in settings.access.find_specific(method, path, host) {
                 self.add_demand_of(rule);
                 // Only other scopes replace the setting, so no rule gives users to a token without a scope.
-                let has_scopes =
-                    matches!(&rule.access, Access::Token { scopes } if !scopes.is_empty());
-                if has_scopes && rule.names_endpoint() && operation.is_managed(pattern) {
+                if rule.has_scopes() && rule.names_endpoint() && operation.is_managed(pattern) {
                     needs_manager = false;
                 }
             }
