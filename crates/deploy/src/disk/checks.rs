@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use catena_app::auth::AccessRules;
-use catena_middleware::path::holes::{Holes, UnknownRoutes};
+use catena_middleware::path::holes::{Holes, OpenedBy};
 use serde::Deserialize;
 
 use super::{
@@ -70,8 +70,8 @@ pub(crate) fn settings_are_valid(directory: &Directory, plan: &Plan, check: Chec
     Ok(())
 }
 
-/// Fails if the access rules have a hole that those of the machines lack. Only the gateways can find the
-/// holes that depend on the routes.
+/// Fails if the access rules have a hole that those of the machines lack. It takes public paths as
+/// served; only the gateways can find the other holes that depend on the routes.
 pub(crate) fn access_rules_add_no_hole(directory: &Directory, plan: &Plan) -> Result<()> {
     let mut added = holes_of(&directory.admin())?;
     let mut has_earlier_rules = false;
@@ -105,7 +105,8 @@ fn holes_of(folder: &Path) -> Result<Holes> {
     let file: serde_yaml_ng::Value = serde_yaml_ng::from_str(&text).unwrap_or_default();
     // Only a machine can read rules with placeholders. It reports the same holes.
     let rules = AccessRules::deserialize(&file["auth"]["access"]).unwrap_or_default();
-    Ok(rules.list().holes(&UnknownRoutes))
+    let list = rules.list();
+    Ok(list.holes(&OpenedBy(&list)))
 }
 
 /// Fails if a machine would stop using its SQLite files with orders.

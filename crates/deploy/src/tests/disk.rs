@@ -163,7 +163,7 @@ fn new_hole_in_the_access_rules_is_refused_and_an_old_one_gets_a_warning() {
     assert_eq!(holes_of_access_rules(&directory).unwrap(), [""; 0]);
 
     let file = directory.admin().join("auth.yaml");
-    let rule = "  access: [{ path: /admin/, scopes: [admin] }]\n";
+    let rule = "  access: [{ path: /admin, scopes: [admin] }, { path: /**, public: true }]\n";
     fs::write(&file, fs::read_to_string(&file).unwrap() + rule).unwrap();
     let error = message(access_rules_add_no_hole(&directory, &plan));
     assert!(error.contains("write /admin/{*rest}"), "{error}");

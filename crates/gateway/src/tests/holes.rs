@@ -139,7 +139,7 @@ fn rules_that_say_what_they_mean_have_no_hole_and_no_warning() {
     for rules in [
         json!([{"path": "/admin/**", "strict": true}, {"path": "/admin/login"}]),
         json!([{"path": "/files/", "strict": true}, {"path": "/files/**"}]),
-        json!([{"path": "/login", "methods": ["POST"], "strict": true}]),
+        json!([{"path": "/login/**", "methods": ["POST"], "strict": true}]),
         json!([{"path": "/shop.Cart/Get", "strict": true}]),
         json!([{"path": "/auth/login", "strict": true}]),
         json!([delete, {"path": "/api/users/{id}", "methods": ["GET"]}]),
@@ -330,6 +330,42 @@ fn restriction_of_reads_or_of_the_other_writes_has_a_hole_for_a_write_that_is_se
             assert!(found.contains(request), "{table} {access}: {found}");
         }
         assert_eq!(holes(&policies.0, &policies.1), [""; 0]);
+    }
+}
+
+#[test]
+fn methods_make_only_a_rate_limit_a_rule_for_one_endpoint() {
+    let exact = json!([{"path": "/{page}", "service": "shop"}]);
+    for (methods, served, request) in [
+        (json!(["GET", "POST"]), catch_all(), "GET /staff/x escapes"),
+        (json!(["DELETE"]), catch_all(), "DELETE /staff/x escapes"),
+        (json!(["GET"]), exact, "POST /staff escapes"),
+    ] {
+        let rules = json!([{"path": "/staff", "methods": methods, "strict": true}]);
+        let [routes, policies, access] = as_each_kind(&rules, &served);
+        for (table, access) in [routes, access] {
+            let found = holes(&table, &access).concat();
+            assert!(found.contains(request), "{table} {access}: {found}");
+        }
+        assert_eq!(holes(&policies.0, &policies.1), [""; 0]);
+    }
+}
+
+#[test]
+fn block_for_a_host_without_a_site_is_a_hole() {
+    let site = json!({"path": "/**", "host": "shop.a.test", "service": "shop"});
+    for (path, host, escape) in [
+        ("/admin/**", "shp.a.test", "GET shop.a.test/admin/x escapes"),
+        ("/admin/**", "*.b.test", "GET shop.a.test/admin/x escapes"),
+        ("/admin/**", "shop.a.test", ""),
+        ("/admin/**", "*.a.test", ""),
+        ("/**", "old.a.test", ""),
+    ] {
+        let found = holes_of_routes(&json!([site, {"path": path, "host": host, "status": 403}]));
+        assert!(
+            found.contains(escape) && found.is_empty() == escape.is_empty(),
+            "{host}: {found}"
+        );
     }
 }
 

@@ -170,6 +170,12 @@ impl PathPattern {
         }
     }
 
+    /// The pattern that matches all paths.
+    #[doc(hidden)]
+    pub fn catch_all() -> Self {
+        Self::of_segments(vec![Segment::Rest(String::new())])
+    }
+
     /// The pattern without empty segments, as restrictions match it.
     #[doc(hidden)]
     pub fn normalized(&self) -> Self {

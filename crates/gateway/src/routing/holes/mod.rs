@@ -16,6 +16,7 @@
 //! | `monitor` | a running gateway reports its holes, and tells publishers its access rules |
 
 mod detours;
+mod misspelt_hosts;
 mod monitor;
 mod other_hosts;
 mod publication;

@@ -42,6 +42,18 @@ impl<'a> Routes<'a> {
         reachable(self.list.matching(requests))
     }
 
+    /// Whether a route has content for a host, or for one of the hosts of a pattern.
+    pub(super) fn has_site(&self, host: &str) -> bool {
+        let everything = PathPattern::catch_all();
+        let has_content = |route: &RouteEntry<'_>| route.rule.has_content();
+        let mut for_host = self.list.intersecting(&everything, host).into_iter();
+        let domain = host.strip_prefix('*');
+        let mut named = self.list.hosts().iter();
+        for_host.any(has_content)
+            || domain
+                .is_some_and(|domain| named.any(|name| *name != host && name.ends_with(domain)))
+    }
+
     /// Like [`serving`](Self::serving), if no route were a block. These are the routes that a block
     /// protects.
     pub(super) fn behind_blocks(&self, requests: &Requests<'_>) -> Vec<&RouteEntry<'a>> {

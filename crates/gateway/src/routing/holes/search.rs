@@ -3,7 +3,10 @@
 use catena_app::auth::AccessRules;
 use catena_middleware::path::holes::{Holes, ListedRule, RuleList};
 
-use super::{Routes, detours::find_detours, other_hosts::find_other_hosts};
+use super::{
+    Routes, detours::find_detours, misspelt_hosts::find_misspelt_hosts,
+    other_hosts::find_other_hosts,
+};
 use crate::{LiveFeatureSettings, routing::RouteSettings};
 
 /// The holes of a gateway with these tables and access rules.
@@ -13,6 +16,7 @@ pub(crate) fn find_holes(tables: &LiveFeatureSettings, access: &AccessRules) -> 
         // A block for all paths only says that its hosts have no site.
         (strict.is_block() && !strict.path.is_catch_all()) || strict.has_target_of(route)
     });
+    find_misspelt_hosts(&routes, &mut holes);
 
     let policies = RuleList::new(&tables.policies.paths);
     holes.append(of_list(&policies, &routes, |_, _| true));

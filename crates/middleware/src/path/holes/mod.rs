@@ -30,4 +30,4 @@ mod tests;
 pub use hole::{Holes, Requests};
 pub use listed_rule::{Inside, ListedRule, Role, RuleKind};
 pub use rule_list::{Entry, RuleList};
-pub use served::{Served, UnknownRoutes};
+pub use served::{OpenedBy, Served, UnknownRoutes};

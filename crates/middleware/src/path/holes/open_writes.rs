@@ -1,4 +1,4 @@
-//! Finds the restrictions that leave out a write: those for reading a folder, and those for all other writes.
+//! Finds the restrictions that leave out a write: those for reads, and those for all other writes.
 
 use http::Method;
 
@@ -16,7 +16,8 @@ impl<'a, R: ListedRule> RuleList<'a, R> {
     ) {
         let scope = strict.scope();
         let is_folder = matches!(strict.path.segments().last(), Some(Segment::Rest(_)));
-        let is_for_reads = is_folder && scope.methods.contains(&Method::GET);
+        let is_limit_of_endpoint = R::KIND == RuleKind::Policy && !is_folder;
+        let is_for_reads = scope.methods.contains(&Method::GET) && !is_limit_of_endpoint;
         let named_writes = WRITES.iter().filter(|method| scope.accepts(method));
         if !is_for_reads && named_writes.count() != WRITES.len() - 1 {
             return;

@@ -1,6 +1,6 @@
 //! [`Served`]: which requests reach an upstream or a file.
 
-use super::Requests;
+use super::{ListedRule, Requests, Role, RuleList};
 use crate::path::PathPattern;
 
 /// The routes of a gateway. A request escapes a rule only if something answers it.
@@ -37,6 +37,34 @@ impl Served for UnknownRoutes {
 
     fn serves_below(&self, _own: &Requests<'_>, _below: &Requests<'_>) -> bool {
         false
+    }
+
+    fn paths_inside(&self, _folder: &PathPattern, _host: &str) -> Vec<PathPattern> {
+        Vec::new()
+    }
+
+    fn is_own_endpoint(&self, _path: &PathPattern) -> bool {
+        false
+    }
+}
+
+/// For a command that has the access rules, but not the routes. Nobody opens paths that lead nowhere, so a
+/// request counts as served if a rule opens it.
+pub struct OpenedBy<'l, 'a, R>(pub &'l RuleList<'a, R>);
+
+impl<R: ListedRule> Served for OpenedBy<'_, '_, R> {
+    fn hosts(&self) -> &[&str] {
+        &[]
+    }
+
+    fn serves(&self, requests: &Requests<'_>) -> bool {
+        let matching = self.0.matching(requests);
+        let deciding = matching.first();
+        deciding.is_some_and(|entry| entry.rule.role() == Role::Opens)
+    }
+
+    fn serves_below(&self, _own: &Requests<'_>, below: &Requests<'_>) -> bool {
+        self.serves(below)
     }
 
     fn paths_inside(&self, _folder: &PathPattern, _host: &str) -> Vec<PathPattern> {

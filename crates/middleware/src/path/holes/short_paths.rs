@@ -1,8 +1,7 @@
 //! Finds the rules whose path matches less than their author has meant.
 //!
 //! A path is no prefix, as a `location` of nginx is. So a restriction of `/admin` has a hole if a route
-//! serves `/admin/users`. The form of a rule tells whether it is for one endpoint: it then names `methods`,
-//! or a gRPC method.
+//! serves `/admin/users`. A rule for a gRPC method is for one endpoint, and so is a rate limit with `methods`.
 
 use super::{Entry, Holes, ListedRule, Requests, Role, RuleKind, RuleList, Served};
 use crate::path::{PathPattern, Segment};
@@ -75,7 +74,7 @@ impl<'a, R: ListedRule> RuleList<'a, R> {
         let Some(folder) = Folder::of(strict) else {
             return;
         };
-        let is_endpoint = !scope.methods.is_empty()
+        let is_endpoint = (R::KIND == RuleKind::Policy && !scope.methods.is_empty())
             || names_grpc_method(&strict.path)
             || served.is_own_endpoint(&strict.path);
         if is_endpoint && !folder.is_written {
