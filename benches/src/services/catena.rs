@@ -6,7 +6,7 @@ use anyhow::Result;
 use axum::Router;
 use catena_app::{App, AuthSource, ConnectionLimits, LogConfig, Settings};
 use catena_gateway::{LiveFeatureSettings, LiveFeatures, UserClient, definition};
-use catena_services::user::{UserOptions, UserService};
+use catena_services::user::{UserOptions, UserRules, UserService};
 use catena_telemetry::log::{self, Output};
 use framework::wait_until;
 use serde_json::{from_value, json};
@@ -82,7 +82,7 @@ pub(super) async fn serve(directory: &Path, store: &str) -> Result<()> {
     let app = App::new(Settings::new("user").endpoints([store]))?;
     let users = UserService::open(UserOptions {
         database: database(directory),
-        age_min: 0,
+        rules: UserRules::default(),
         hosts: app.hosts(),
         health: app.health(),
         registry: app.metrics(),

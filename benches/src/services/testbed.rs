@@ -4,7 +4,7 @@ use std::{fs, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use catena_app::{AuthSource, Keyring, Kv, auth::AuthSettings};
-use catena_services::user::{UserFields, UserStore};
+use catena_services::user::{UserFields, UserIds, UserRules, UserStore};
 use framework::{Cluster, Setup, Target};
 use hyper::header::HeaderValue;
 use tempfile::TempDir;
@@ -137,13 +137,17 @@ async fn prepare(directory: &Path) -> Result<(Cluster, HeaderValue)> {
 
 /// Creates the database with a user, whose id is 1.
 async fn create_user(database: &str) -> Result<()> {
-    let users = UserStore::open(database, 0).await?;
+    let rules = UserRules {
+        ids: UserIds::Counted,
+        ..UserRules::default()
+    };
+    let users = UserStore::open(database, rules).await?;
     let user = UserFields {
         name: Some("Alice".to_owned()),
         email: Some("alice@example.com".to_owned()),
         age: Some(30),
     };
-    users.create(user).await?;
+    users.create(user, None).await?;
     users.database().close().await;
     Ok(())
 }

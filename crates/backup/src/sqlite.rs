@@ -17,7 +17,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use catena_data::{FileProgress, user_ids};
+use catena_data::FileProgress;
 use catena_util::task::spawn_blocking;
 use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension};
 use tokio::time::sleep;
@@ -156,19 +156,6 @@ pub(crate) fn reset_progress(path: &Path, namespace: &str, services: &[String]) 
 
     let reset = "UPDATE catena_progress SET number = NULL, identity = '', restore = random()";
     Ok(connection.execute_batch(reset)?)
-}
-
-/// Skips the ids of users who have signed up after the backup, if the database has the users.
-pub(crate) fn skip_user_ids(path: &Path) -> Result<()> {
-    let connection = Connection::open(path)?;
-    // A team's own table `users` lacks this column.
-    let own_column = "SELECT 1 FROM pragma_table_info('users') WHERE name = 'email_key'";
-    if connection.prepare(own_column)?.exists([])? {
-        for statement in user_ids::skip_in_sqlite() {
-            connection.execute_batch(&statement)?;
-        }
-    }
-    Ok(())
 }
 
 /// The progress of a service in a database.

@@ -171,24 +171,6 @@ pub fn is_duplicate(error: &Error) -> bool {
     matches!(cause, Some(sqlx::Error::Database(cause)) if cause.is_unique_violation())
 }
 
-/// Whether PostgreSQL has refused a row because another one has its primary key.
-pub(crate) fn is_duplicate_id(error: &Error) -> bool {
-    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref());
-    let Some(sqlx::Error::Database(cause)) = cause else {
-        return false;
-    };
-    cause.is_unique_violation()
-        && cause
-            .constraint()
-            .is_some_and(|name| name.ends_with("_pkey"))
-}
-
-/// Whether PostgreSQL has refused a statement because the role lacks a privilege.
-pub fn lacks_privilege(error: &Error) -> bool {
-    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref());
-    matches!(cause, Some(sqlx::Error::Database(cause)) if cause.code().as_deref() == Some("42501"))
-}
-
 /// Whether MySQL has refused a change of the schema because it has been made: a table, column or
 /// index exists already, or does not exist any more.
 pub(crate) fn is_already_defined(error: &Error) -> bool {

@@ -84,8 +84,6 @@ mod signal;
 mod sql;
 mod sqlite;
 mod store;
-#[doc(hidden)]
-pub mod user_ids;
 
 #[cfg(all(doc, not(doctest)))]
 #[doc = include_str!("guide.md")]
@@ -96,9 +94,9 @@ pub use catena_redis::{Redis, RedisUrl};
 pub use catena_util::{millis, now_ms};
 use connection::Connection;
 use error::database_error;
-pub use error::{DB_BUSY, DB_NOT_WRITABLE, DB_POOL_EXHAUSTED, DB_UNAVAILABLE, is_transient};
 #[doc(hidden)]
-pub use error::{is_duplicate, lacks_privilege};
+pub use error::is_duplicate;
+pub use error::{DB_BUSY, DB_NOT_WRITABLE, DB_POOL_EXHAUSTED, DB_UNAVAILABLE, is_transient};
 #[doc(hidden)]
 pub use hash::murmur2;
 #[doc(hidden)]
@@ -127,7 +125,7 @@ pub use shards::{BUCKET_MOVING, Bucket, Shards};
 pub use shards::{Coverage, ShardGuard};
 pub use signal::Listener;
 #[doc(hidden)]
-pub use sql::{Column, FromRow, Incarnation, Insertion, Json, Session, StatementTrace};
+pub use sql::{Column, FromRow, Json, Session, StatementTrace};
 pub use sql::{ColumnType, Row, ShardedTable, Tables, Transaction, Value};
 #[doc(hidden)]
 pub use store::StoreDatabase;

@@ -4,8 +4,7 @@ use std::{fmt, sync::Arc};
 
 use catena_client::{
     Kv,
-    pb::{LeaseTimeToLiveRequest, RangeRequest, RangeResponse, TxnRequest, TxnResponse},
-    slow_store::grant_once,
+    pb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse},
 };
 use catena_middleware::{
     deadline,
@@ -36,19 +35,6 @@ impl StoreDatabase {
     /// Executes a transaction. It is sent once: after an error, its outcome may be unknown.
     pub async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
         self.kv.txn(request).await.map_err(store_error)
-    }
-
-    /// Grants the lease with this id, unless it exists.
-    pub async fn ensure_lease(&self, id: i64, ttl_secs: i64) -> Result<()> {
-        let granted = grant_once(&*self.kv, id, ttl_secs).await;
-        granted.map(drop).map_err(store_error)
-    }
-
-    /// Whether the lease with this id exists.
-    pub async fn has_lease(&self, id: i64) -> Result<bool> {
-        let request = LeaseTimeToLiveRequest { id, keys: false };
-        let found = self.kv.lease_time_to_live(request).await;
-        Ok(found.map_err(store_error)?.ttl >= 0)
     }
 
     /// Gives the calls of one operation the time limit of a statement.

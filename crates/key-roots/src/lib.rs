@@ -6,10 +6,8 @@
 //!
 //! Most keys have the form `/ROOT/v1/NAMESPACE/NAME`.
 
-pub mod user_ids;
-
 /// How much a restore raises the store's revision: more than a week of 1,000 writes per second. etcd's manual
-/// recommends the same number. The user service recognises a restore by it.
+/// recommends the same number.
 pub const REVISION_BUMP: i64 = 1_000_000_000;
 
 /// What a key is. That decides whether an earlier value may return.
@@ -19,8 +17,6 @@ pub enum Kind {
     Data,
     /// It only describes a token, so it can return although it has a lease.
     TokenRecord,
-    /// Its version and its value say which ids were given out, so an earlier state would repeat ids.
-    Counter,
     /// A change must also revoke the account's tokens.
     Account,
     /// A change must be validated, and gets a new version.
@@ -157,9 +153,7 @@ pub const ROOTS: [Root; 31] = [
     root("/chat/v1/", Kind::Data)
         .written_by(&["chat"])
         .routine(),
-    root("/users/v1/", Kind::Data)
-        .with(&[("last-id", Kind::Counter), ("last-id/", Kind::State)])
-        .written_by(&["user"]),
+    root("/users/v1/", Kind::Data).written_by(&["user"]),
     // The first caller of the order service creates the secret, and that can be the console.
     root("/order-chain/v1/", Kind::Data)
         .written_by(&["order", "inventory", "payment", "notification", "console"])

@@ -111,8 +111,6 @@ pub mod transport;
 pub mod types;
 mod wire;
 
-#[doc(hidden)]
-pub use data_dir::data_loss;
 pub use data_dir::{founding, identity, restore, wal_dir};
 pub use error::{
     CallError, LinearizableReadError, MemberError, MoveError, ProposeError, Remedy, StartError,

@@ -35,7 +35,6 @@ use crate::{
     observer::{Observer, PROBE_INTERVAL},
     plan::Plan,
     snapshot::{Report, Snapshot, encode, key},
-    user_ids,
     view::View,
 };
 
@@ -272,10 +271,6 @@ impl Controller {
 
         let lease = match &snapshot.writer {
             None => {
-                let last_writer = &snapshot.head.source;
-                if !last_writer.is_empty() && *last_writer != self.region {
-                    user_ids::ask_for_gap(&*self.app.kv(), self.app.namespace()).await?;
-                }
                 self.global
                     .lease_grant(request::grant(WRITER_TTL.as_secs().cast_signed()))
                     .await?

@@ -27,7 +27,6 @@ mod snapshot;
 mod status;
 #[cfg(test)]
 mod tests;
-mod user_ids;
 mod view;
 
 pub use module::{REGION, RegionModule};

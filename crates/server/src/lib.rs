@@ -45,7 +45,6 @@ mod compactor;
 mod config;
 mod connection;
 mod corruption;
-mod data_loss;
 mod defragment;
 mod deprecated;
 mod error;

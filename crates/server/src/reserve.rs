@@ -1,5 +1,4 @@
-//! The reserve above the quota, for the writes that end someone's access, renew a certificate, or ask for a
-//! gap in the ids of users.
+//! The reserve above the quota, for the writes that end someone's access or renew a certificate.
 //!
 //! The store refuses every put while it has the alarm NOSPACE, and all releases must agree on that.
 //! So such a write is proposed between commands that disarm the alarms and raise them again. These
@@ -8,7 +7,6 @@
 use catena_api::etcd::etcdserverpb::{
     self as pb, alarm_request::AlarmAction, request_op::Request as Op,
 };
-use catena_key_roots::{Key, Kind, user_ids};
 use catena_raft::ProposeError;
 use catena_store::{Command, Identity, Outcome, Request};
 use catena_util::task::join_all;
@@ -33,12 +31,9 @@ fn auth_folder(key: &[u8]) -> Option<&[u8]> {
 fn is_covered(request: &Request) -> bool {
     match request {
         Request::Put(put) => is_revocation(&put.key) || put.key.starts_with(b"/certificates/v1/"),
-        // The leases of revocations have this TTL in a full store, and so does the lease of a data loss.
+        // The leases of revocations have this TTL in a full store.
         Request::LeaseGrant(grant) => grant.ttl == TTL_SECS_MAX,
-        Request::Txn(txn) => {
-            txn.failure.is_empty()
-                && (only_revokes(&txn.success) || only_asks_for_gap(&txn.success))
-        }
+        Request::Txn(txn) => txn.failure.is_empty() && only_revokes(&txn.success),
         _ => false,
     }
 }
@@ -55,19 +50,6 @@ fn only_revokes(operations: &[pb::RequestOp]) -> bool {
         }
     }
     has_revocation
-}
-
-/// Whether the operations are those of [`crate::data_loss`].
-fn only_asks_for_gap(operations: &[pb::RequestOp]) -> bool {
-    let [
-        pb::RequestOp {
-            request: Some(Op::RequestPut(put)),
-        },
-    ] = operations
-    else {
-        return false;
-    };
-    put.value.ends_with(user_ids::GAP.as_bytes()) && Key::of(&put.key).kind == Kind::Counter
 }
 
 impl Server {

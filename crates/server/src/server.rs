@@ -92,8 +92,6 @@ pub(crate) struct Server {
     pub(crate) write_permits: Semaphore,
     /// See [`crate::reclaim::turn`].
     pub(crate) wants_to_defragment: AtomicBool,
-    /// See [`crate::data_loss`].
-    pub(crate) is_data_loss_unhandled: AtomicBool,
     /// Cancelled when the member stops serving.
     pub(crate) stopping: CancellationToken,
     leadership: watch::Receiver<Leadership>,
@@ -115,8 +113,6 @@ impl Server {
     ) -> Self {
         let reader = node.reader().clone();
         let leadership = node.leadership();
-        let has_lost_data =
-            catena_raft::data_loss::is_marked(runtime.disk.as_ref(), &config.data_dir);
         Self {
             lessor: Lessor::default(),
             tokens: TokenCache::default(),
@@ -129,7 +125,6 @@ impl Server {
             clients: Clients::new(),
             write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
             wants_to_defragment: AtomicBool::new(false),
-            is_data_loss_unhandled: AtomicBool::new(has_lost_data),
             stopping: CancellationToken::new(),
             leader_losses: watch::Sender::new(0),
             stage: watch::Sender::new(StartStage::Starting),

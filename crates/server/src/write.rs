@@ -76,11 +76,6 @@ impl Server {
         if encoded_len(request) + INTERNAL_HEADER_BYTES > self.config.max_request_bytes {
             return Err(errors::REQUEST_TOO_LARGE.into());
         }
-
-        // Writes without a cost take no user's id, and must also work in a full store.
-        if cost > 0 && self.has_unhandled_data_loss() {
-            Box::pin(self.handle_data_loss()).await?;
-        }
         Ok(())
     }
 

@@ -13,7 +13,6 @@
 pub mod chain;
 pub mod chat;
 pub mod database;
-mod deprecated;
 mod inventory;
 mod notification;
 mod order;

@@ -22,6 +22,7 @@ mod kubernetes;
 mod local;
 mod local_settings;
 mod log_rotation;
+mod lost_users;
 mod member;
 mod mistakes;
 mod open_ports;
@@ -30,7 +31,6 @@ mod signals;
 mod snapshot;
 mod store_security;
 mod systemd;
-mod user_ids;
 
 use std::{
     io::{BufRead, BufReader},

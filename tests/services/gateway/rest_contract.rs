@@ -89,7 +89,9 @@ async fn startup_failures_are_returned_as_errors() {
     let expected = format!("cannot listen on {taken}");
     assert!(error.to_string().starts_with(&expected), "{error}");
 
-    let missing = catena_services::user::UserStore::open("sqlite:/nowhere/at/all.db", 0).await;
+    let missing =
+        catena_services::user::UserStore::open("sqlite:/nowhere/at/all.db", Default::default())
+            .await;
     assert!(
         missing
             .unwrap_err()

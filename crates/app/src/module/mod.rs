@@ -42,7 +42,7 @@ pub use clap;
 pub use documents::{Documents, config_center, verified_author};
 pub use finding::{Finding, Severity};
 pub use host::{Context, Host, Local, Urls};
-pub use module::{DatabaseFile, Examples, Module, Placement, PortFlag};
+pub use module::{DatabaseFile, Examples, Module, Placement, PortFlag, RootKeys};
 pub use offer::{Offer, record_setting};
 pub use review::{KnownNames, Lookup, Names, main_name};
 pub use settings::{ModuleSettings, check, check_address, declare};

@@ -121,6 +121,12 @@ pub trait Module: Sync {
         None
     }
 
+    /// If its keys in the store depend on each other, a function that makes them fit after a recovery has
+    /// changed some of them. The function's error refuses the recovery.
+    fn complete_recovery(&self) -> Option<fn(&mut RootKeys) -> Result<(), String>> {
+        None
+    }
+
     /// The name under which it claims the queue, if it uses the queue.
     fn queue(&self) -> Option<&'static str> {
         None
@@ -181,6 +187,9 @@ pub trait Module: Sync {
         Ok(String::new())
     }
 }
+
+/// The values below one root in one namespace, by the rest of their keys.
+pub type RootKeys = std::collections::BTreeMap<String, bytes::Bytes>;
 
 /// The SQLite file that the instances of a service share on one machine.
 #[derive(Clone, Copy, Debug)]

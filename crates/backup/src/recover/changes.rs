@@ -17,7 +17,7 @@ use catena_terminal::{print, print_to_stderr};
 
 use super::{
     command::{NOT_APPLIED, Recovery},
-    counter, document,
+    document, whole,
 };
 use crate::databases::Databases;
 
@@ -57,7 +57,6 @@ impl Action {
                 Self::Skip("it describes the running system")
             }
             (Kind::Document, false, _) => Self::Skip("`catena ctl config rm` deletes a document"),
-            (Kind::Counter, ..) => Self::Skip("an id must not be given out twice"),
             (Kind::TokenRecord, false, _) => Self::Skip("its token is valid until it is revoked"),
             (Kind::Data | Kind::Account, false, _) => Self::Delete,
             (Kind::Data | Kind::TokenRecord | Kind::Account | Kind::Document, true, false) => {
@@ -69,7 +68,7 @@ impl Action {
         }
     }
 
-    fn writes(self) -> bool {
+    pub(super) fn writes(self) -> bool {
         matches!(self, Self::Create | Self::Replace | Self::Delete)
     }
 }
@@ -84,13 +83,6 @@ pub(super) struct Change {
 }
 
 impl Change {
-    /// The earlier state, if the key is a counter.
-    pub(super) fn counter(&self) -> Option<&KeyValueView> {
-        self.earlier
-            .as_ref()
-            .filter(|_| self.restores(Kind::Counter))
-    }
-
     fn restores(&self, kind: Kind) -> bool {
         self.earlier.is_some() && kind_of(&self.key) == kind
     }
@@ -113,6 +105,7 @@ pub(super) async fn show_and_apply(
     skip_outdated(&*store, &mut changes)
         .await
         .context("cannot read the store")?;
+    whole::complete(&*store, recovery.modules, &mut changes).await?;
     for change in &changes {
         print(&describe(change));
     }
@@ -237,23 +230,11 @@ fn describe(change: &Change) -> String {
 /// Changes accounts and documents as their own commands do. These build on the revocations and on the
 /// history, so the other keys come first.
 async fn apply(recovery: &Recovery<'_>, store: Arc<dyn Kv>, changes: Vec<Change>) -> Result<()> {
-    let (counters, changes): (Vec<_>, Vec<_>) = changes
-        .into_iter()
-        .partition(|change| change.restores(Kind::Counter));
     let (own_commands, copies): (Vec<_>, Vec<_>) = changes
         .into_iter()
         .partition(|change| matches!(kind_of(&change.key), Kind::Account | Kind::Document));
 
-    // New users are refused during the copy, so that none of them takes the id or the address of an old one.
-    for earlier in counters.iter().filter_map(Change::counter) {
-        let closed = counter::close(&*store, earlier).await;
-        closed.with_context(|| format!("cannot write {}", shown(&earlier.key)))?;
-    }
     copy(&*store, &copies).await?;
-    for earlier in counters.iter().filter_map(Change::counter) {
-        let raised = counter::raise(&*store, earlier).await;
-        raised.with_context(|| format!("cannot raise {}", shown(&earlier.key)))?;
-    }
 
     let mut documents = Vec::new();
     for change in own_commands {

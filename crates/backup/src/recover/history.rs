@@ -40,8 +40,6 @@ pub(super) struct Touched {
     pub(super) before: Option<KeyValueView>,
     /// `None` if they have deleted it.
     pub(super) after: Option<KeyValueView>,
-    /// Whether several of them have changed it.
-    pub(super) has_several_changes: bool,
     /// Whether another revision has changed it since.
     pub(super) is_written_since: bool,
     /// The revision of that change, if it has created the key again, and is the only one.
@@ -122,7 +120,6 @@ impl History {
                 touched.is_written_since = true;
             }
         } else if key.starts_with(prefix.as_bytes()) {
-            let has_several_changes = self.keys.contains_key(&key);
             // A write between two chosen revisions stays, so only the later one is undone.
             let before = match self.keys.remove(&key) {
                 Some(touched) if !touched.is_written_since => touched.before,
@@ -131,7 +128,6 @@ impl History {
             let touched = Touched {
                 before,
                 after: (event.kind() == EventType::Put).then_some(pair),
-                has_several_changes,
                 is_written_since: false,
                 recreated_at: None,
             };

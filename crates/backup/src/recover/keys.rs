@@ -13,10 +13,9 @@ use catena_terminal::print;
 use super::{
     changes::{Action, BATCH_KEYS_MAX, Change, kind_of, show_and_apply, shown},
     command::Recovery,
-    counter,
 };
 
-type Keys = BTreeMap<Vec<u8>, KeyValue>;
+pub(super) type Keys = BTreeMap<Vec<u8>, KeyValue>;
 
 pub(super) async fn recover(recovery: &Recovery<'_>, snapshot: &Path, prefix: &str) -> Result<()> {
     let options = recovery.options;
@@ -40,7 +39,7 @@ pub(super) async fn recover(recovery: &Recovery<'_>, snapshot: &Path, prefix: &s
     show_and_apply(recovery, Arc::new(store), changes).await
 }
 
-async fn read(store: &dyn Kv, prefix: &str) -> Result<Keys> {
+pub(super) async fn read(store: &dyn Kv, prefix: &str) -> Result<Keys> {
     let mut keys = Keys::new();
     let mut request = request::get_prefix(prefix.to_owned());
     request.limit = BATCH_KEYS_MAX as i64;
@@ -60,20 +59,12 @@ fn compare(saved: &Keys, present: &Keys, deletes: bool) -> Vec<Change> {
     let mut changes = Vec::new();
 
     for key in saved.keys().chain(added) {
-        let mut old = saved.get(key).map(KeyValue::view);
+        let old = saved.get(key).map(KeyValue::view);
         let new = present.get(key).map(KeyValue::view);
         let has_lease = old.iter().chain(&new).any(|pair| pair.lease != 0);
 
         let kind = kind_of(key);
         let action = match (&old, &new) {
-            (Some(counter), _) if kind == Kind::Counter => {
-                let is_same_store = is_same_store(saved, present, counter.mod_revision);
-                old = counter::from_backup(counter, new.as_ref(), is_same_store);
-                if old.is_none() {
-                    continue;
-                }
-                Action::Replace
-            }
             (Some(old), Some(new)) if old.value == new.value => continue,
             (Some(old), Some(new))
                 if kind == Kind::Account && Accounts::are_equivalent(&old.value, &new.value) =>
@@ -96,18 +87,6 @@ fn compare(saved: &Keys, present: &Keys, deletes: bool) -> Vec<Change> {
         });
     }
     changes
-}
-
-/// Whether the backup is an earlier state of this store. It must then have each present key that was created
-/// up to `revision`, which is a revision from before the backup.
-///
-/// The id of the cluster cannot tell, because a store that is created anew can have the same id.
-fn is_same_store(saved: &Keys, present: &Keys, revision: i64) -> bool {
-    let created_at = |pair: &KeyValue| pair.view().create_revision;
-    present
-        .iter()
-        .filter(|(_, pair)| created_at(pair) <= revision)
-        .all(|(key, pair)| saved.get(key).map(created_at) == Some(created_at(pair)))
 }
 
 #[cfg(test)]

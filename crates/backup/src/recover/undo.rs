@@ -5,14 +5,12 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail, ensure};
 use catena_api::KeyValueView;
 use catena_app::module::Module;
-use catena_client::Kv;
 use catena_key_roots::Kind;
 use catena_text::printable;
 
 use super::{
     changes::{Action, Change, WRITTEN_SINCE, kind_of, show_and_apply},
     command::{Earlier, RecoverOptions, Recovery},
-    counter,
     history::{History, Revisions, Touched},
 };
 use crate::records::Records;
@@ -47,11 +45,7 @@ pub(super) async fn undo(options: &RecoverOptions, modules: &[&'static dyn Modul
         "these revisions have changed no key with the prefix {prefix:?}"
     );
 
-    let mut changes = reverse(&history, options.leased);
-    plan_counters(&store, &history, &mut changes)
-        .await
-        .context("cannot read the store")?;
-
+    let changes = reverse(&history, options.leased);
     let values = history.keys.into_iter();
     let values = values.filter_map(|(key, touched)| Some((key, touched.before?.value)));
     let recovery = Recovery {
@@ -66,22 +60,6 @@ pub(super) async fn undo(options: &RecoverOptions, modules: &[&'static dyn Modul
         let records = Records::new(&app);
         let ended = end_reports(&records, &options.undo, prefix).await;
         ended.context("the keys are back, but `catena status` may still report their deletion")?;
-    }
-    Ok(())
-}
-
-/// A counter must not simply get its earlier state, because that may lack later ids.
-async fn plan_counters(store: &dyn Kv, history: &History, changes: &mut [Change]) -> Result<()> {
-    for change in changes {
-        let Some(earlier) = change.counter() else {
-            continue;
-        };
-        let touched = &history.keys[&change.key];
-        let is_changed_once = !touched.has_several_changes && !touched.is_written_since;
-        match counter::from_history(store, earlier, is_changed_once).await? {
-            Some(target) => change.earlier = Some(target),
-            None => change.action = Action::Keep("ids never go back"),
-        }
     }
     Ok(())
 }
@@ -131,17 +109,13 @@ fn reverse(history: &History, restores_leased: bool) -> Vec<Change> {
         } = touched;
         let content = |pair: &KeyValueView| (pair.value.clone(), pair.lease);
         let kind = kind_of(key);
-        // A put changes a counter even if it keeps the value.
-        let is_counter = kind == Kind::Counter && before.is_some();
-        if !is_counter && before.as_ref().map(content) == after.as_ref().map(content) {
+        if before.as_ref().map(content) == after.as_ref().map(content) {
             continue;
         }
 
         let has_lease = before.iter().chain(after).any(|pair| pair.lease != 0);
         let action = if kind == Kind::SharedSecret && recreated_at.is_some() {
             // A service has only created the missing secret. Other programs still use the old one.
-            Action::Replace
-        } else if is_counter {
             Action::Replace
         } else if *is_written_since || history.has_successor(key) {
             WRITTEN_SINCE

@@ -42,9 +42,6 @@ use crate::{
 /// that nobody starts again raises an alert.
 const OF_MACHINES: [&str; 3] = ["backups/", "collectors/", "alerts/incidents"];
 
-const IDS_GROW: &str = "new users in a restored store or SQLite file get ids of 11 digits or more, which no \
-    lost user has had";
-
 /// Arguments of `catena backup restore`, apart from those of `catena run`.
 #[derive(clap::Args, Debug)]
 pub struct RestoreOptions {
@@ -134,13 +131,6 @@ pub async fn restore(options: &RestoreOptions, machine: &Machine<'_>) -> Result<
     }
     replace_files(&plan, &staged)?;
 
-    if machine
-        .services
-        .iter()
-        .any(|service| service.name() == "user")
-    {
-        print_to_stderr(IDS_GROW);
-    }
     for warning in manifest.lack().iter().chain(&plan.warnings) {
         print_to_stderr(format_args!("warning: {warning}"));
     }
@@ -262,7 +252,6 @@ fn stage_files(
         let dir = create_parent(path)?;
         sqlite::mark_as_restored(&unpacked, backup.namespace, replacing)?;
         sqlite::reset_progress(&unpacked, backup.namespace, &users)?;
-        sqlite::skip_user_ids(&unpacked)?;
         let work = work_folder(&dir)?;
         let copied = copy_for_owner(&unpacked, &work.path().join(name), &dir);
         copied.with_context(|| format!("cannot write to {}", dir.display()))?;

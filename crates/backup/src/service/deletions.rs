@@ -3,7 +3,7 @@
 //! Events do not say which request has deleted a key. But Catena's own commands remove one account, one
 //! document or one user at a time. So a revision is reported if it has
 //!
-//! - deleted a shared secret, or the counter of the users' ids,
+//! - deleted a shared secret,
 //! - deleted a revocation whose lease has not ended, or
 //! - emptied a root, or the folder of the accounts or users, in a way that no command does, and one of
 //!   the keys had no lease.
@@ -23,7 +23,6 @@ use catena_client::{
     },
     request,
 };
-use catena_data::user_ids::Counter;
 use catena_key_roots::{Key, Kind, ROOTS};
 use catena_util::task::join_all;
 use tokio::time::sleep;
@@ -121,8 +120,7 @@ impl RootWatch {
         let folder = self.folder_with_several(&keys).unwrap_or_default();
         let is_emptied =
             !self.may_be_command(&keys).await? && self.was_empty(folder, revision).await?;
-        let is_irreplaceable =
-            |key: &Bytes| matches!(Key::of(key).kind, Kind::SharedSecret | Kind::Counter);
+        let is_irreplaceable = |key: &Bytes| Key::of(key).kind == Kind::SharedSecret;
         if !is_emptied {
             keys.retain(|key| is_irreplaceable(key) || Key::of(key).kind == Kind::Revocation);
         }
@@ -162,7 +160,9 @@ impl RootWatch {
     /// a document, or a document without the key that describes it.
     async fn may_be_command(&self, keys: &[Bytes]) -> Result<bool> {
         let [key] = keys else {
-            return Ok(false);
+            // A user and its address.
+            let is_user = |key: &Bytes| Key::of(key).name.starts_with("ids/");
+            return Ok(keys.len() == 2 && is_user(&keys[1]));
         };
         let Key {
             kind,
@@ -199,7 +199,7 @@ impl RootWatch {
         let kind = Key::of(&key).kind;
         let never_has_lease = matches!(
             kind,
-            Kind::SharedSecret | Kind::Counter | Kind::Account | Kind::Document | Kind::History
+            Kind::SharedSecret | Kind::Account | Kind::Document | Kind::History
         );
         let before = match self.get(key.clone(), deleted_at - 1).await {
             Err(error) if error.is_compacted() => never_has_lease.then(|| KeyValueView {
@@ -242,11 +242,7 @@ impl RootWatch {
         let Some(present) = self.get(before.key.clone(), 0).await? else {
             return Ok(true);
         };
-        Ok(match Key::of(&before.key).kind {
-            Kind::SharedSecret => present.value != before.value,
-            Kind::Counter => last_id(&present).is_none() || last_id(&present) < last_id(before),
-            _ => false,
-        })
+        Ok(Key::of(&before.key).kind == Kind::SharedSecret && present.value != before.value)
     }
 
     async fn get(&self, key: Bytes, revision: i64) -> Result<Option<KeyValueView>> {
@@ -284,9 +280,4 @@ impl RootWatch {
         }
         Ok(())
     }
-}
-
-/// `None` if the counter of the users' ids has an invalid value.
-fn last_id(counter: &KeyValueView) -> Option<i64> {
-    Counter::parse(&counter.value, counter.version).map(Counter::last_id)
 }

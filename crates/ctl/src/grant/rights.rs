@@ -9,7 +9,7 @@ use catena_app::module::{
     global_store::{Writer, problems_prefix},
 };
 use catena_client::request::prefix_end;
-use catena_key_roots::{ROOTS, user_ids};
+use catena_key_roots::ROOTS;
 use catena_regions::REGION;
 use catena_registry::{Layout, ServiceName, config::SHARED};
 use catena_scaler::SCALER;
@@ -184,8 +184,6 @@ impl Service {
         if name.as_str() == REGION {
             // It mirrors these keys.
             prefixes.extend(["accounts/", "revoked/", "sessions/"].map(|it| self.key("auth", it)));
-            // A new writer asks for a gap in the ids of users.
-            prefixes.push(user_ids::counter_key(&self.namespace));
         }
 
         if self.registers_others {

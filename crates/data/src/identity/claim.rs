@@ -26,14 +26,12 @@ use super::{
     DatabaseKeys,
     copies::CopyCheck,
     keys::{Entry, Snapshot},
-    lost_ids::LostIds,
     other_store::OtherStore,
     parts::{ANY_KAFKA, Identity, token_of},
     progress::ProgressCheck,
     record::Record,
     restored::Restored,
 };
-use crate::user_ids;
 
 /// How long a claim outlives an instance that was killed.
 pub(super) const CLAIM_TTL: Duration = Duration::from_secs(10);
@@ -54,8 +52,6 @@ pub(super) enum Answer {
     Old,
     /// The file cannot tell whether it is old.
     Unreadable(Error),
-    /// The gap in the ids of users cannot be asked for, for this reason.
-    NoGap(String),
     Refused,
 }
 
@@ -80,8 +76,6 @@ pub(super) struct Claimant {
     pub(super) progress: Option<ProgressCheck>,
     /// Whether the file must be compared with the store before it is served.
     pub(super) may_be_old: bool,
-    /// For the database of the user service.
-    pub(super) lost_ids: Option<LostIds>,
     identity: String,
     is_in_memory: bool,
     /// Whether the store is a member in this process.
@@ -103,7 +97,6 @@ impl Claimant {
             restored: None,
             progress: None,
             may_be_old: false,
-            lost_ids: None,
             identity: record.identity.clone(),
             is_in_memory: record.is_in_memory,
             is_embedded,
@@ -155,10 +148,6 @@ impl Claimant {
                 }
             }
 
-            if let Some(refusal) = Box::pin(self.skip_lost_ids(&snapshot)).await? {
-                return Ok(refusal);
-            }
-
             let session = match opened.take() {
                 Some(session) => session,
                 None => self.open_session().await?,
@@ -176,36 +165,10 @@ impl Claimant {
             let written = self.keys.remember(&snapshot, lasting, Some(claim.op()));
             if written.await? {
                 self.waits_since = None;
-                if let Some(lost_ids) = &mut self.lost_ids {
-                    lost_ids.note_claim();
-                }
                 self.next_lease = new_lease_id();
                 return Ok(Answer::Accepted(session));
             }
             opened = Some(session);
-        }
-    }
-
-    /// Asks for a gap in the ids of users if they need one. Returns the refusal if that is impossible.
-    async fn skip_lost_ids(&self, snapshot: &Snapshot) -> Result<Option<Answer>> {
-        let Some(lost_ids) = &self.lost_ids else {
-            return Ok(None);
-        };
-        match lost_ids.needs_gap(snapshot).await {
-            Ok(true) => {}
-            Ok(false) => return Ok(None),
-            Err(error) => {
-                let cause = error.causes().unwrap_or_else(|| error.to_string());
-                return Ok(Some(Answer::NoGap(cause)));
-            }
-        }
-
-        match user_ids::ask_for_gap(&*self.keys.kv, &self.keys.namespace).await {
-            Err(error) if !error.is_transient() => {
-                let key = user_ids::counter_key(&self.keys.namespace);
-                Ok(Some(Answer::NoGap(format!("cannot write {key}: {error}"))))
-            }
-            asked => asked.map(|()| None),
         }
     }
 

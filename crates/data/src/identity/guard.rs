@@ -41,7 +41,6 @@ use super::{
     DatabaseKeys,
     claim::{Answer, Claimant},
     copies::CopyCheck,
-    lost_ids::LostIds,
     other_store::OtherStore,
     progress::ProgressCheck,
     record::{Record, Verdict},
@@ -171,7 +170,6 @@ impl IdentityGuard {
         claimant.copies = CopyCheck::new(database);
         claimant.other_store = OtherStore::new(database, claimant.keys.owner());
         claimant.restored = Restored::find(&patient, &claimant.keys).boxed().await;
-        claimant.lost_ids = LostIds::new(database, &claimant.keys, &record);
         claimant.progress = ProgressCheck::new(database, &claimant.keys, &record.identity);
         if let Some(progress) = &claimant.progress {
             let was_found_old = progress.was_found_old().boxed().await.map_err(load_error)?;
@@ -323,11 +321,6 @@ impl ClaimTask {
                 Ok(Answer::Unreadable(error)) => {
                     let cause = error.message();
                     self.set_refused(&format!("cannot read the table catena_progress: {cause}"));
-                }
-                Ok(Answer::NoGap(cause)) => {
-                    self.set_refused(&format!(
-                        "cannot skip the ids that users of the earlier database may have had: {cause}"
-                    ));
                 }
                 Ok(Answer::Refused) => self.refuse().await,
                 Err(error) => self.continue_without_verdict(&error),

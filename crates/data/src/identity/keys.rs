@@ -12,7 +12,7 @@ use catena_client::{
     request::{self, Operation},
 };
 
-use super::{Progress, lost_ids::USER_SERVICE, token_of};
+use super::{Progress, token_of};
 
 /// The name of the key with the [`Progress`].
 const PROGRESS: &str = "progress";
@@ -295,12 +295,10 @@ impl DatabaseKeys {
         let earlier = last.into_iter().chain(earlier).take(EARLIER_TOKENS_MAX);
         let earlier = Vec::from_iter(earlier).join(" ");
 
-        let has_lost_users = self.service == USER_SERVICE && replaced.is_some();
         let forget_progress = request::delete(self.progress_key()).op();
         let progress = if claim.is_some() {
-            // The instance has asked for the gap in the ids of users, if they need one.
             snapshot.is_given_up().then_some(forget_progress)
-        } else if identity.is_some() && (snapshot.progress.is_some() || has_lost_users) {
+        } else if identity.is_some() && snapshot.progress.is_some() {
             Some(request::put(self.progress_key(), Progress::given_up().encode()).op())
         } else {
             Some(forget_progress)

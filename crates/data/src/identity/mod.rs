@@ -28,7 +28,6 @@ mod claim;
 mod copies;
 mod guard;
 mod keys;
-mod lost_ids;
 mod other_store;
 mod parts;
 mod progress;

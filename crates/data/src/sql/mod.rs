@@ -2,7 +2,6 @@
 
 mod dialect;
 mod from_row;
-mod incarnation;
 mod journal;
 mod row;
 mod session;
@@ -14,10 +13,9 @@ mod value;
 
 pub(crate) use dialect::{Dialect, bytes_as_hex, mysql_time_limit};
 pub use from_row::{Column, FromRow, Json};
-pub use incarnation::Incarnation;
 pub(crate) use journal::Journal;
 pub use row::Row;
-pub use session::{Insertion, Session};
+pub use session::Session;
 pub(crate) use statement::{Mode, Outcome, Statement};
 pub use tables::{ColumnType, ShardedTable, Tables};
 pub use trace::StatementTrace;

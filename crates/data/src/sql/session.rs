@@ -9,31 +9,20 @@ use catena_middleware::{
 use futures_util::{FutureExt, future::BoxFuture};
 
 use super::{
-    Dialect, Incarnation, Row, Value,
+    Dialect, Row, Value,
     statement::{Mode, Outcome, Statement, wait},
 };
 use crate::{
-    Access, Database, connection::ConnectionGuard, database_error, error::is_duplicate_id,
-    is_duplicate, pools::STATEMENT_LIMIT,
+    Access, Database, connection::ConnectionGuard, database_error, is_duplicate,
+    pools::STATEMENT_LIMIT,
 };
 
 /// A connection for one request. Unlike [`Database::query`], it records no spans and does not check
 /// the database's identity.
 pub struct Session<'a> {
-    pub(super) database: &'a Database,
+    database: &'a Database,
     guard: ConnectionGuard,
     deadline: Instant,
-}
-
-/// The result of [`Session::insert_above`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Insertion {
-    /// The row is committed with this id.
-    Committed(i64),
-    /// The row is rolled back, because its id is not above the floor, or is taken.
-    OldId,
-    /// The row is rolled back, because the table may have been restored.
-    NewIncarnation,
 }
 
 impl Database {
@@ -68,10 +57,32 @@ impl Session<'_> {
         Ok(self.run(Mode::Execute, sql, values).await?.changed)
     }
 
-    /// Runs an `INSERT` for one row, and returns the `id` that the database has assigned.
-    pub async fn insert(&mut self, sql: &str, values: Vec<Value>) -> Result<i64> {
-        if self.database.dialect() == Dialect::MySql {
-            let id = self.run(Mode::Execute, sql, values).await?.mysql_id;
+    /// Runs `INSERT INTO table (columns) VALUES (…)`, and returns the `id` of the row. Without an `id`, the
+    /// database assigns one.
+    pub async fn insert(
+        &mut self,
+        (table, columns): (&str, &str),
+        id: Option<i64>,
+        mut values: Vec<Value>,
+    ) -> Result<i64> {
+        let dialect = self.database.dialect();
+        let places = vec!["?"; values.len()].join(", ");
+        if let Some(id) = id {
+            let overriding = match dialect {
+                Dialect::Postgres => " OVERRIDING SYSTEM VALUE",
+                Dialect::MySql | Dialect::Sqlite => "",
+            };
+            let sql =
+                format!("INSERT INTO {table} ({columns}, id){overriding} VALUES ({places}, ?)");
+            values.push(id.into());
+            return self.execute(&sql, values).await.map(|_| id);
+        }
+
+        let sql = format!("INSERT INTO {table} ({columns}) VALUES ({places})");
+        if dialect == Dialect::MySql {
+            let id = self.run(Mode::Execute, &sql, values).await?.mysql_id;
+            // After a deadlock, a repeated insert would get another id.
+            self.guard.journal.give_up();
             return id.try_into().map_err(Error::internal);
         }
         let rows = self.query(&format!("{sql} RETURNING id"), values).await?;
@@ -80,44 +91,26 @@ impl Session<'_> {
             .integer(0)
     }
 
-    /// Like [`insert`](Self::insert), but commits the row only if its id is above `floor`, and if `table` has
-    /// one of the `known` incarnations. An empty list accepts any incarnation.
-    pub async fn insert_above(
+    /// Like [`insert`](Self::insert), and runs a second statement in the same transaction. The id of the new
+    /// row is the last value of that statement.
+    pub async fn insert_and_execute(
         mut self,
-        (sql, values): (&str, Vec<Value>),
-        floor: i64,
-        (table, known): (&str, &[Incarnation]),
-    ) -> Result<Insertion> {
+        target: (&str, &str),
+        id: Option<i64>,
+        values: Vec<Value>,
+        (sql, mut further_values): (&str, Vec<Value>),
+    ) -> Result<i64> {
         self.begin().await?;
-        if self.database.dialect() == Dialect::Postgres {
-            // A sequence with `CACHE` has given this connection numbers that other connections have passed.
-            self.run(Mode::Direct, "DISCARD SEQUENCES", Vec::new())
-                .await?;
-        }
-        let id = match self.insert(sql, values).await {
+        let id = match self.insert(target, id, values).await {
             Ok(id) => id,
-            // PostgreSQL's sequence stays behind rows that are loaded with their ids.
-            Err(error) if is_duplicate_id(&error) => {
-                return self.end("ROLLBACK").await.map(|()| Insertion::OldId);
-            }
             Err(error) => return Err(self.abort(error).await),
         };
 
-        // Galera reports a conflict at the commit as a deadlock, and a repeated insert would get another id.
-        self.guard.journal.give_up();
-
-        // The insert has locked the table, so no restore comes between this check and the commit.
-        let present = self.incarnation(table).await?;
-        let is_known = known.is_empty() || present.is_none_or(|present| known.contains(&present));
-        let (end, insertion) = if !is_known {
-            ("ROLLBACK", Insertion::NewIncarnation)
-        } else if id <= floor {
-            ("ROLLBACK", Insertion::OldId)
-        } else {
-            ("COMMIT", Insertion::Committed(id))
-        };
-        self.end(end).await?;
-        Ok(insertion)
+        further_values.push(id.into());
+        if let Err(error) = self.execute(sql, further_values).await {
+            return Err(self.abort(error).await);
+        }
+        self.end("COMMIT").await.map(|()| id)
     }
 
     /// Runs an `UPDATE`, and returns these columns of its rows. MySQL has no `RETURNING`, so it runs

@@ -19,6 +19,7 @@ use catena_middleware::{
     recover,
 };
 use futures_util::FutureExt;
+use http::HeaderValue;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::TaskTracker;
 
@@ -95,7 +96,7 @@ async fn handle(
         return Ok(next.run(request).await);
     }
 
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     let job = head.extensions.get::<JobLease>().copied();
     let key = key::read(&head.headers)?;
     let user = key::user(&head);
@@ -110,6 +111,9 @@ async fn handle(
 
     let id = hash(&[user.as_bytes(), key.as_bytes()]);
     let fingerprint = fingerprint(&head, &body);
+    // A response with an unknown outcome is not stored, so the service must recognise the retry itself.
+    let scoped_key = HeaderValue::try_from(&id).map_err(Error::internal)?;
+    head.headers.insert(HEADER, scoped_key);
     let handler = next.run(Request::from_parts(head, Body::from(body)));
     let (records, tasks) = (keys.records.clone(), keys.tasks.clone());
     let execution = execute(records, tasks, id, fingerprint, job, handler);

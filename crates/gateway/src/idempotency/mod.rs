@@ -15,7 +15,7 @@
 //! - If the client disconnects, the request continues, so that the client gets the response when it
 //!   sends the request again.
 //! - Responses with 429 or a server error are not stored, so the next request with the key is
-//!   executed.
+//!   executed. The handler gets a hash of the user and the key in the header, and can pass it to its service.
 
 mod key;
 mod layer;

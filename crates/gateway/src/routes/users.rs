@@ -7,11 +7,12 @@ use catena_api::user::{
 };
 use catena_middleware::{
     Success,
-    error::Result,
+    error::{Error, Result},
     extract::{Json, Param, Query},
+    headers::IDEMPOTENCY_KEY,
     validate::{fields, parse_id},
 };
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use serde::Serialize;
 use tonic::Request;
 
@@ -41,6 +42,7 @@ impl From<User> for UserBody {
 /// `POST /users`: creates a user.
 pub(super) async fn create(
     State(client): State<UserClient>,
+    headers: HeaderMap,
     Json(body): Json,
 ) -> Result<Success<UserBody>> {
     let mut body = body.fields()?;
@@ -50,11 +52,13 @@ pub(super) async fn create(
         age: body.integer(&fields::age(0)),
     };
     body.finish()?;
-    let user = client
-        .users
-        .create(Request::new(request))
-        .await?
-        .into_inner();
+
+    let mut request = Request::new(request);
+    if let Some(key) = headers.get(IDEMPOTENCY_KEY) {
+        let key = key.as_bytes().try_into().map_err(Error::internal)?;
+        request.metadata_mut().insert(IDEMPOTENCY_KEY, key);
+    }
+    let user = client.users.create(request).await?.into_inner();
     Ok(Success::created(format!("/users/{}", user.id), user.into()))
 }
 

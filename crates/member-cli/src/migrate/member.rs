@@ -11,7 +11,6 @@ use catena_api::{
     },
 };
 use catena_client::{Error, Kv, Options, Remote, Retry};
-use catena_key_roots::user_ids::DATA_LOSS_LEASE;
 use catena_terminal::PROGRAM;
 use catena_util::private;
 use tokio::time::timeout;
@@ -173,11 +172,7 @@ impl Member {
         let hashed = self.hash(0).await?;
         let listed = limited(self.store.leases()).await;
         let listed = listed.context("cannot list the leases")?.leases;
-        // Only etcd lists the lease of a data loss.
-        let ids = listed
-            .iter()
-            .map(|lease| lease.id)
-            .filter(|id| *id != DATA_LOSS_LEASE);
+        let ids = listed.iter().map(|lease| lease.id);
         let ids: BTreeSet<i64> = ids.filter(|id| id & !0xff != FIRST_LEASE).collect();
         let bytes: Vec<u8> = ids.iter().flat_map(|id| id.to_be_bytes()).collect();
         let contents = Contents {

@@ -6,10 +6,9 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
-use catena_key_roots::REVISION_BUMP;
 use catena_raft::{
     id,
-    restore::{Restore, restore, restore_with_data_loss},
+    restore::{Restore, restore},
 };
 use catena_runtime::Runtime;
 use catena_server::ServerConfig;
@@ -106,12 +105,7 @@ pub(super) async fn run(options: &RestoreOptions) -> Result<()> {
     }
 
     let runtime = Runtime::system();
-    if target.revision_bump >= REVISION_BUMP {
-        // The user service sees the loss of data in the revision.
-        restore(&runtime, target, file).await?;
-    } else {
-        restore_with_data_loss(&runtime, target, file).await?;
-    }
+    restore(&runtime, target, file).await?;
     info!(%path, data_dir = %dir, "restored snapshot");
     Ok(())
 }

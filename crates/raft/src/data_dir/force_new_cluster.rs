@@ -17,7 +17,7 @@ use catena_store::{Command, MemberChange, Request, Store};
 use catena_wal::{Record, Wal};
 
 use super::{
-    DataDirPaths, data_loss,
+    DataDirPaths,
     small_file::{io, replace},
 };
 use crate::{
@@ -80,9 +80,6 @@ pub(crate) async fn force(
         .copied()
         .filter(|id| *id != own)
         .collect();
-
-    // Even a member that was alone may have started with an old copy of its directory.
-    data_loss::mark(disk, paths)?;
 
     if !others.is_empty() {
         let Some(peer) = history.peers.get(&own).cloned() else {

@@ -8,14 +8,12 @@
 //! <data-dir>/member/wal-dir      the path of the log, if it is elsewhere
 //! <data-dir>/member/forced       `--force-new-cluster` has no effect at the next start
 //! <data-dir>/member/restored     the directory was created from a snapshot file
-//! <data-dir>/member/data-loss    acknowledged writes may be lost, and the server has not reacted yet
 //! <data-dir>/member/terms        the terms of the applied entries
 //! <data-dir>/member/rollback     the vote floor after a return with an earlier state of the disk
 //! <data-dir>/member/diverged     why the member must not start with this data
 //! ```
 
 pub(crate) mod checks;
-pub mod data_loss;
 pub(crate) mod force_new_cluster;
 pub mod founding;
 pub mod identity;

@@ -57,10 +57,6 @@ impl DataDirPaths {
         self.member.join("restored")
     }
 
-    pub(crate) fn data_loss(&self) -> PathBuf {
-        self.member.join("data-loss")
-    }
-
     pub(crate) fn terms(&self) -> PathBuf {
         self.member.join("terms")
     }

@@ -26,7 +26,7 @@ use catena_store::{
 };
 use catena_wal::{Options, Record, Wal};
 
-use super::{DataDirPaths, data_loss, force_new_cluster, identity, small_file, wal_dir};
+use super::{DataDirPaths, force_new_cluster, identity, small_file, wal_dir};
 use crate::{
     LEVEL, StartError,
     runtime::blocking,
@@ -78,25 +78,6 @@ pub async fn restore(
     runtime: &Runtime,
     restore: Restore,
     file: bbolt::Reader,
-) -> Result<(), RestoreError> {
-    create_data_dir(runtime, restore, file, false).await
-}
-
-/// Like [`restore`], and marks the directory as one with a [`data_loss`].
-#[doc(hidden)]
-pub async fn restore_with_data_loss(
-    runtime: &Runtime,
-    restore: Restore,
-    file: bbolt::Reader,
-) -> Result<(), RestoreError> {
-    create_data_dir(runtime, restore, file, true).await
-}
-
-async fn create_data_dir(
-    runtime: &Runtime,
-    restore: Restore,
-    file: bbolt::Reader,
-    marks_data_loss: bool,
 ) -> Result<(), RestoreError> {
     let dir = restore.data_dir.clone();
     let is_taken = |dir: &Path| {
@@ -159,9 +140,6 @@ async fn create_data_dir(
     // A flag that is left from an earlier recovery must not remove the new members.
     force_new_cluster::create_marker(disk, &paths)?;
     small_file::replace(disk, &paths.restored(), b"")?;
-    if marks_data_loss {
-        data_loss::mark(disk, &paths)?;
-    }
 
     // The file may have users and roles, which an older version would ignore.
     identity::write(disk, &dir, &identity, LEVEL)?;

@@ -14,7 +14,6 @@ use super::{StartError, embedded_kv::EmbeddedKv, publish};
 use crate::{
     MemberOptions, clients, compactor,
     config::ServerConfig,
-    data_loss,
     lease::{expiry, leader_calls},
     metrics::ServerMetrics,
     server::{Server, StartStage},
@@ -61,9 +60,6 @@ impl MemberCore {
             server.spawn("clients", clients::run(server.clone())),
         ];
 
-        if server.has_unhandled_data_loss() {
-            background.push(server.spawn("data-loss", data_loss::run(server.clone())));
-        }
         if let Some(mode) = server.config.auto_compaction {
             background.push(server.spawn("compactor", compactor::run(server.clone(), mode)));
         }

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use catena_api::etcd::etcdserverpb as pb;
-use catena_key_roots::user_ids::DATA_LOSS_LEASE;
 use catena_store::{LeaseKeys, Operation, ReadMeter, Reader};
 use tonic::Status;
 
@@ -30,8 +29,6 @@ impl Read for pb::LeaseLeasesRequest {
 
         let leases = server.reader.leases().into_iter();
         let mut leases = Vec::from_iter(leases.map(|lease| pb::LeaseStatus { id: lease.id }));
-        // A restore must not appear to have added a lease.
-        leases.retain(|lease| lease.id != DATA_LOSS_LEASE);
 
         // The lessor only determines the order: it learns of grants and revocations after their
         // clients were answered. A lease that it does not know yet was just granted.

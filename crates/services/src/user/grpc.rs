@@ -15,6 +15,7 @@ use catena_middleware::{
 use tonic::{Request, Response, Status};
 
 use super::{User, UserFields, UserPatch, UserStore};
+use crate::chain::{idempotency_key, split};
 
 /// The result of a gRPC method.
 pub(super) type RpcResult<T> = Result<Response<T>, Status>;
@@ -34,8 +35,13 @@ impl From<User> for Message {
 #[tonic::async_trait]
 impl Users for UserStore {
     async fn create(&self, request: Request<CreateUserRequest>) -> RpcResult<Message> {
-        let CreateUserRequest { name, email, age } = request.into_inner();
-        let user = UserStore::create(self, UserFields { name, email, age }).await?;
+        let (call, CreateUserRequest { name, email, age }) = split(request);
+        let mut checker = Checker::new();
+        let key = idempotency_key(&mut checker, &call, false);
+        checker.finish()?;
+
+        let fields = UserFields { name, email, age };
+        let user = UserStore::create(self, fields, key.as_deref()).await?;
         Ok(Response::new(user.into()))
     }
 

@@ -4,28 +4,41 @@
 //! |---|---|
 //! | `ids/{id}`, with 19 digits | the user, as encoded protobuf |
 //! | `emails/{address in lower case}` | the id of the user with this address |
-//! | `last-id` | the counter of the ids |
+//! | `sign-ups/{name}` | the id of the user that the [sign-up](super::table::SignUp) with this name has created |
+//! | `last-id` | the [counter](super::kv_counter) of counted ids |
 
 use catena_client::{
     pb::{KeyValue, RangeRequest, TxnResponse},
     request,
 };
 use catena_data::StoreDatabase;
-use catena_key_roots::user_ids;
 
 use super::table::email_key;
 
+pub(super) const ROOT: &str = "/users/v1/";
+pub(super) const USERS: &str = "ids/";
+pub(super) const ADDRESSES: &str = "emails/";
+
 pub(super) fn user_key(store: &StoreDatabase, id: i64) -> String {
-    key(store, &format!("ids/{id:019}"))
+    key(store, &format!("{USERS}{id:019}"))
 }
 
 /// `None` if the address is empty.
 pub(super) fn address_key(store: &StoreDatabase, email: &str) -> Option<String> {
-    email_key(email).map(|address| key(store, &format!("emails/{address}")))
+    email_key(email).map(|address| key(store, &format!("{ADDRESSES}{address}")))
 }
 
 pub(super) fn counter_key(store: &StoreDatabase) -> String {
-    user_ids::counter_key(store.namespace())
+    key(store, "last-id")
+}
+
+pub(super) fn sign_up_key(store: &StoreDatabase, name: &str) -> String {
+    key(store, &format!("sign-ups/{name}"))
+}
+
+/// The id in the key of a user.
+pub(super) fn id_in_key(key: &[u8]) -> Option<i64> {
+    str::from_utf8(key).ok()?.rsplit_once('/')?.1.parse().ok()
 }
 
 /// Reads up to `limit` users whose ids are above `id`.
@@ -33,7 +46,7 @@ pub(super) fn users_after(store: &StoreDatabase, id: i64, limit: i64) -> RangeRe
     RangeRequest {
         key: format!("{}\0", user_key(store, id)).into(),
         limit,
-        ..request::get_prefix(key(store, "ids/"))
+        ..request::get_prefix(key(store, USERS))
     }
 }
 
@@ -45,5 +58,5 @@ pub(super) fn last_read(response: &TxnResponse) -> Option<KeyValue> {
 }
 
 fn key(store: &StoreDatabase, name: &str) -> String {
-    format!("/users/v1/{}/{name}", store.namespace())
+    format!("{ROOT}{}/{name}", store.namespace())
 }

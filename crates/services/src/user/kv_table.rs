@@ -2,8 +2,7 @@
 //!
 //! A user and its address change in one transaction, which succeeds only if the user is unchanged
 //! since it was read and the address is free. A transaction with an unknown outcome is not sent
-//! again. If the client repeats a creation that has succeeded, the address is taken. A user without
-//! an address has no key below `emails/`.
+//! again. A user without an address has no key below `emails/`.
 
 use catena_api::user::User as Message;
 use catena_client::{
@@ -15,46 +14,80 @@ use catena_middleware::error::{Error, Result};
 use prost::Message as _;
 
 use super::{
-    USER_ALREADY_EXISTS, User,
-    id_counter::IdCounter,
-    kv_keys::{address_key, last_read, user_key, users_after},
-    table::{Changes, ValidatedUser},
+    USER_ALREADY_EXISTS, User, kv_counter,
+    kv_keys::{address_key, last_read, sign_up_key, user_key, users_after},
+    sign_up::SignUps,
+    table::{Changes, Insertion, SignUp},
 };
 
 /// The users of one namespace in the store.
 pub(super) struct KvTable<'a> {
     pub(super) store: &'a StoreDatabase,
-    pub(super) ids: &'a IdCounter,
+}
+
+impl SignUps for KvTable<'_> {
+    async fn insert(&self, sign_up: &SignUp, given_id: Option<i64>) -> Result<Insertion> {
+        let address = address_key(self.store, &sign_up.user.email);
+        let name = sign_up.name.as_ref();
+        let name = name.map(|name| sign_up_key(self.store, name));
+        let unique_keys: Vec<_> = address.into_iter().chain(name).collect();
+
+        let id = match given_id {
+            Some(id) => Some(id),
+            None => kv_counter::next(self.store, &unique_keys).await?,
+        };
+        let Some(id) = id else {
+            return Ok(Insertion::Conflict);
+        };
+
+        let key = user_key(self.store, id);
+        let mut insert = TxnRequest {
+            compare: vec![request::absent(key.clone())],
+            success: vec![request::put(key.clone(), encode(&sign_up.user.with_id(id))).op()],
+            failure: vec![request::get(key).op()],
+        };
+        for key in unique_keys {
+            take_key(&mut insert, key, id);
+        }
+
+        let response = self.store.txn(insert).await?;
+        if response.succeeded {
+            return Ok(Insertion::Created(id));
+        }
+        if given_id.is_none() && last_read(&response).is_some() {
+            kv_counter::catch_up(self.store).await?;
+        }
+        Ok(Insertion::Conflict)
+    }
+
+    async fn created_by(&self, name: &str) -> Result<Option<User>> {
+        let key = sign_up_key(self.store, name);
+        let Some(record) = self.store.range(request::get(key.clone())).await?.kvs.pop() else {
+            return Ok(None);
+        };
+        let record = record.view();
+        let id = String::from_utf8_lossy(&record.value).parse();
+        let user = self.get(id.unwrap_or_default()).await?;
+        if user.is_none() {
+            let forget = TxnRequest {
+                compare: vec![request::modified_at(key.clone(), record.mod_revision)],
+                success: vec![request::delete(key).op()],
+                failure: Vec::new(),
+            };
+            self.store.txn(forget).await?;
+        }
+        Ok(user)
+    }
+
+    async fn has_address(&self, email: &str) -> Result<bool> {
+        let Some(key) = address_key(self.store, email) else {
+            return Ok(false);
+        };
+        Ok(self.store.range(request::get(key)).await?.count > 0)
+    }
 }
 
 impl KvTable<'_> {
-    pub(super) async fn insert(&self, fields: ValidatedUser) -> Result<User> {
-        let ValidatedUser { name, email, age } = fields;
-        let address = address_key(self.store, &email);
-        let mut user = User {
-            id: 0,
-            name,
-            email,
-            age,
-        };
-
-        // Ends when the user is written, or when the counter finds the address taken.
-        loop {
-            user.id = self.ids.next(self.store, address.as_deref()).await?;
-            let key = user_key(self.store, user.id);
-            let mut insert = TxnRequest {
-                compare: vec![request::absent(key.clone())],
-                success: vec![request::put(key, encode(&user)).op()],
-                failure: Vec::new(),
-            };
-            take_address(&mut insert, address.clone(), user.id);
-
-            if self.store.txn(insert).await?.succeeded {
-                return Ok(user);
-            }
-        }
-    }
-
     pub(super) async fn get(&self, id: i64) -> Result<Option<User>> {
         Ok(self.read(id).await?.map(|(user, _revision)| user))
     }
@@ -84,7 +117,9 @@ impl KvTable<'_> {
             let to = address_key(self.store, &new.email);
             if from != to {
                 release_address(&mut update, from);
-                take_address(&mut update, to, id);
+                if let Some(to) = to {
+                    take_key(&mut update, to, id);
+                }
             }
 
             let response = self.store.txn(update).await?;
@@ -126,12 +161,10 @@ impl KvTable<'_> {
     }
 }
 
-/// Gives an address to the user `id`. The transaction fails if another user has the address.
-fn take_address(txn: &mut TxnRequest, address: Option<String>, id: i64) {
-    if let Some(address) = address {
-        txn.compare.push(request::absent(address.clone()));
-        txn.success.push(request::put(address, id.to_string()).op());
-    }
+/// Gives the key of an address or a sign-up to the user `id`. The transaction fails if the key exists.
+fn take_key(txn: &mut TxnRequest, key: String, id: i64) {
+    txn.compare.push(request::absent(key.clone()));
+    txn.success.push(request::put(key, id.to_string()).op());
 }
 
 fn release_address(txn: &mut TxnRequest, address: Option<String>) {

@@ -2,39 +2,39 @@
 //!
 //! - [`UserStore`]: users in a database, and the rules for them;
 //! - `sql_table.rs` and `kv_table.rs`: the users in an SQL database, and in the replicated store;
-//! - `high_water_mark.rs`, `mark_keys.rs` and `id_counter.rs`: keep their ids unique after a loss of data;
+//! - `sign_up.rs`: creates a user, once for each idempotency key, with an id from [`UserIds`];
+//! - `recovery.rs`: keeps users whole when their keys are recovered;
 //! - `grpc.rs`: `catena.user.v1.Users` and `example.UserService`, which call the store;
 //! - [`UserService`]: both as a service of `catena-app`, with a check of the database;
 //! - [`LocalUsers`]: both for callers in the same process.
 //!
-//! Ids are positive 64-bit integers, and are never reused. An email address is optional, and belongs
+//! Ids are positive 64-bit integers. An email address is optional, and belongs
 //! to one user; its case is ignored.
 
 mod cursor;
 mod grpc;
-mod high_water_mark;
-mod id_counter;
+mod ids;
+mod kv_counter;
 mod kv_keys;
 mod kv_table;
 mod local;
-mod mark_keys;
 mod module;
 mod queries;
+mod recovery;
 mod server;
+mod sign_up;
 mod sql_table;
 mod table;
 mod user_store;
 
 use catena_middleware::error::Reason;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "former names")]
-pub use crate::deprecated::{Directory, Draft, Patch};
+pub use ids::UserIds;
 pub use local::LocalUsers;
 #[doc(hidden)]
 pub use module::UserModule;
 pub use server::{NAME, UserOptions, UserService, check_database_url};
-pub use user_store::{User, UserFields, UserPatch, UserStore};
+pub use user_store::{User, UserFields, UserPatch, UserRules, UserStore};
 
 /// No user has this id.
 pub static USER_NOT_FOUND: Reason =

@@ -1,19 +1,19 @@
 //! The user service as a part of the `catena` program.
 
-use std::{sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use catena_api::{example::user_service_server, user::users_server::Users};
 use catena_app::{
     ConnectionLimits, Outbound, RunningService, StartError,
     module::{
         Context, DatabaseFile, Examples, Key, Local, Module, ModuleSettings, Placement, PortFlag,
-        TypedKey, parse,
+        RootKeys, TypedKey, parse,
     },
 };
 use catena_middleware::{Limits, admit::body::BodyLimits};
 use catena_util::error_chain;
 
-use super::{NAME, UserService, check_database_url};
+use super::{NAME, UserIds, UserRules, UserService, check_database_url, recovery};
 
 const DATABASE: TypedKey<String> = Key::new(
     "database",
@@ -30,6 +30,20 @@ const AGE_MIN: TypedKey<u8> = Key::new("age-min", "YEARS", "Minimum age of a use
     .default("0")
     .parse(|text| parse::number(text, "a number of years", 0..=255))
     .typed();
+
+const IDS: TypedKey<UserIds> = Key::new(
+    "ids",
+    "SOURCE",
+    "Ids of new users: clock, for ids that never repeat, or counted, for 1, 2, 3 as in `up` and `dev`",
+)
+.default("clock")
+.parse(|text| parse::one_of(text, &["clock", "counted"]))
+.typed();
+
+const FILE: DatabaseFile = DatabaseFile {
+    name: "users.db",
+    in_cluster: Placement::Store,
+};
 
 const CALL_TIMEOUT: TypedKey<Duration> = Key::duration(
     "call-timeout",
@@ -61,7 +75,7 @@ impl Module for UserModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        vec![DATABASE.key, AGE_MIN.key, CALL_TIMEOUT.key]
+        vec![DATABASE.key, AGE_MIN.key, IDS.key, CALL_TIMEOUT.key]
     }
 
     fn defaults(&self) -> &'static [(&'static str, &'static str)] {
@@ -73,8 +87,11 @@ impl Module for UserModule {
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
         let settings = &context.settings;
-        let (database, age_min) = (settings.get(&DATABASE), settings.get(&AGE_MIN));
-        let service = UserService::open_in(context.app(), &database, age_min).await;
+        let rules = UserRules {
+            age_min: settings.get(&AGE_MIN),
+            ids: settings.get(&IDS),
+        };
+        let service = UserService::open_in(context.app(), &settings.get(&DATABASE), rules).await;
         let service = service.map_err(|error| {
             StartError::Setting(format!(
                 "cannot use the database of the user service (--user-database takes sqlite:FILE \
@@ -118,10 +135,15 @@ impl Module for UserModule {
     }
 
     fn database(&self) -> Option<DatabaseFile> {
-        Some(DatabaseFile {
-            name: "users.db",
-            in_cluster: Placement::Store,
-        })
+        Some(FILE)
+    }
+
+    fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
+        vec![FILE.setting_in(dir), ("ids", "counted".to_owned())]
+    }
+
+    fn complete_recovery(&self) -> Option<fn(&mut RootKeys) -> Result<(), String>> {
+        Some(recovery::rebuild_addresses)
     }
 
     fn examples(&self, examples: &mut Examples) {

@@ -16,7 +16,7 @@ use catena_telemetry::{metrics::Registry, trace::Tracer};
 use catena_util::task::spawn;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{LocalUsers, UserStore, high_water_mark::HighWaterMark, sql_table::TABLES};
+use super::{LocalUsers, UserRules, UserStore, sql_table::TABLES};
 
 /// The name under which the service is registered.
 pub const NAME: &str = "user";
@@ -38,8 +38,8 @@ const CALL_LIMIT: Duration = Duration::from_secs(30);
 pub struct UserOptions {
     /// The URL of the database: `sqlite:`, `mysql:`, `mariadb:`, `postgres:` or `postgresql:`.
     pub database: String,
-    /// The lowest age that is accepted.
-    pub age_min: u8,
+    /// The settings for new and changed users.
+    pub rules: UserRules,
     /// The hosts that are served over HTTP, for `/healthz`, `/readyz` and `/metrics`.
     pub hosts: Hosts,
     /// The readiness of the process. This service updates the check named `database`.
@@ -58,14 +58,13 @@ pub struct UserService {
     tracer: Tracer,
     identity: Option<IdentityGuard>,
     _database_check: AbortOnDropHandle<()>,
-    id_protection: AbortOnDropHandle<()>,
 }
 
 impl UserService {
     /// Opens the database and creates the service, without a store. So the database cannot be
     /// `store:`, and is not compared with that of other instances.
     pub async fn open(options: UserOptions) -> Result<Self, OpenError> {
-        let store = UserStore::open(&options.database, options.age_min).await?;
+        let store = UserStore::open(&options.database, options.rules).await?;
         Ok(Self::new(store, None, options))
     }
 
@@ -74,10 +73,10 @@ impl UserService {
     ///
     /// If the store remembers another database for the service, the check `database` fails and all
     /// requests are refused.
-    pub async fn open_in(app: &App, database: &str, age_min: u8) -> Result<Self, OpenError> {
+    pub async fn open_in(app: &App, database: &str, rules: UserRules) -> Result<Self, OpenError> {
         let options = UserOptions {
             database: database.to_owned(),
-            age_min,
+            rules,
             hosts: app.hosts(),
             health: app.health(),
             registry: app.metrics(),
@@ -87,8 +86,7 @@ impl UserService {
         let namespace = app.namespace();
         let database = Database::open_with_store(database, &TABLES, app.kv(), namespace).await?;
         let identity = app.claim_database(&database, NAME, DATABASE_FLAG).await?;
-        let mark = HighWaterMark::new(app.kv(), namespace, &database, &identity);
-        let store = UserStore::new(database, identity.admission(), age_min).with_mark(mark);
+        let store = UserStore::new(database, identity.admission(), rules);
         Ok(Self {
             tracer: app.tracer(NAME),
             ..Self::new(store, Some(identity), options)
@@ -112,7 +110,6 @@ impl UserService {
             .expect("the committed descriptors are valid");
 
         let database_check = spawn(check_database(store.clone(), options.health));
-        let id_protection = spawn(store.clone().protect_ids());
         Self {
             app,
             store,
@@ -120,7 +117,6 @@ impl UserService {
             tracer: Tracer::default(),
             identity,
             _database_check: AbortOnDropHandle::new(database_check),
-            id_protection: AbortOnDropHandle::new(id_protection),
         }
     }
 
@@ -145,13 +141,8 @@ impl UserService {
 
     /// Closes the database, after the last request.
     pub async fn close(self) {
-        drop(self.id_protection);
-        let is_admitted = self.store.admission().check().is_ok();
         if let Some(identity) = self.identity {
             identity.release().await;
-        }
-        if is_admitted && let Some(mark) = self.store.mark() {
-            mark.finish().await;
         }
         self.store.database().close().await;
     }

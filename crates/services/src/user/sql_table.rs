@@ -1,40 +1,86 @@
 //! [`SqlTable`]: users in SQLite, MySQL, MariaDB or PostgreSQL.
 
-use catena_data::{
-    Access, DB_UNAVAILABLE, Database, FromRow, Insertion, OpenError, Tables, Value, is_duplicate,
-    lacks_privilege, user_ids, values,
-};
+use catena_data::{Access, Database, FromRow, OpenError, Tables, is_duplicate, values};
 use catena_middleware::error::{Error, Result};
 
 use super::{
-    USER_ALREADY_EXISTS, User,
-    high_water_mark::HighWaterMark,
-    queries,
-    table::{Changes, ValidatedUser, email_key},
+    USER_ALREADY_EXISTS, User, queries,
+    sign_up::SignUps,
+    table::{Changes, Insertion, SignUp, ValidatedUser, email_key},
 };
+
+const CREATE_SIGN_UPS: &str =
+    "CREATE TABLE catena_sign_ups (name {key} NOT NULL PRIMARY KEY, user_id BIGINT NOT NULL)";
 
 /// Earlier releases record the first migration in `_sqlx_migrations`. It has `IF NOT EXISTS`, so
 /// each release opens the databases of the others.
 pub(super) const TABLES: Tables = Tables::per_dialect(
     "catena-user",
     [
-        &[include_str!("../../migrations/user/sqlite/1_users.sql")],
-        &[include_str!("../../migrations/user/mysql/1_users.sql")],
-        &[include_str!("../../migrations/user/postgres/1_users.sql")],
+        &[
+            include_str!("../../migrations/user/sqlite/1_users.sql"),
+            CREATE_SIGN_UPS,
+        ],
+        &[
+            include_str!("../../migrations/user/mysql/1_users.sql"),
+            CREATE_SIGN_UPS,
+        ],
+        &[
+            include_str!("../../migrations/user/postgres/1_users.sql"),
+            CREATE_SIGN_UPS,
+        ],
     ],
 );
-
-/// How many ids above the high-water mark a database skips when it offers an old id. The store may not
-/// learn of this skip, so a new incarnation must skip far more.
-const OLD_ID_SKIP: i64 = 100_000;
-
-/// A restored database can refuse an insert for its old id and for its new incarnation.
-const INSERT_ATTEMPTS_MAX: usize = 4;
 
 /// The table `users` of a database.
 pub(super) struct SqlTable<'a> {
     pub(super) database: &'a Database,
-    pub(super) mark: Option<&'a HighWaterMark>,
+}
+
+impl SignUps for SqlTable<'_> {
+    async fn insert(&self, sign_up: &SignUp, id: Option<i64>) -> Result<Insertion> {
+        let ValidatedUser { name, email, age } = &sign_up.user;
+        let row = values![name, email, key_column(email), *age];
+        let mut session = self.database.acquire(Access::Write).await?;
+        let inserted = match &sign_up.name {
+            Some(name) => {
+                let record = (queries::RECORD_SIGN_UP, values![name]);
+                session
+                    .insert_and_execute(queries::NEW_ROW, id, row, record)
+                    .await
+            }
+            None => session.insert(queries::NEW_ROW, id, row).await,
+        };
+        match inserted {
+            Err(error) if is_duplicate(&error) => Ok(Insertion::Conflict),
+            inserted => inserted.map(Insertion::Created),
+        }
+    }
+
+    async fn created_by(&self, name: &str) -> Result<Option<User>> {
+        let mut session = self.database.acquire(Access::Write).await?;
+        let user = User::first(
+            &session
+                .query(queries::GET_BY_SIGN_UP, values![name])
+                .await?,
+        )?;
+        if user.is_none() {
+            session
+                .execute(queries::FORGET_SIGN_UP, values![name])
+                .await?;
+        }
+        Ok(user)
+    }
+
+    async fn has_address(&self, email: &str) -> Result<bool> {
+        let Some(key) = email_key(email) else {
+            return Ok(false);
+        };
+        // A replica may not have the user yet.
+        let mut session = self.database.acquire(Access::Write).await?;
+        let found = session.query(queries::FIND_ADDRESS, values![key]).await?;
+        Ok(!found.is_empty())
+    }
 }
 
 impl SqlTable<'_> {
@@ -50,61 +96,6 @@ impl SqlTable<'_> {
             )),
             // An outage says nothing about the table.
             Ok(_) | Err(_) => Ok(()),
-        }
-    }
-
-    pub(super) async fn insert(&self, user: ValidatedUser) -> Result<User> {
-        let values = values![&user.name, &user.email, key_column(&user.email), user.age];
-        let id = match self.mark {
-            Some(mark) => self.insert_above_mark(values, mark).await,
-            None => {
-                let mut session = self.database.acquire(Access::Write).await?;
-                session.insert(queries::CREATE, values).await
-            }
-        };
-        Ok(User {
-            id: id.map_err(write_error)?,
-            name: user.name,
-            email: user.email,
-            age: user.age,
-        })
-    }
-
-    async fn insert_above_mark(&self, values: Vec<Value>, mark: &HighWaterMark) -> Result<i64> {
-        let mut floor = 0;
-        for _ in 0..INSERT_ATTEMPTS_MAX {
-            floor = mark.floor().await?;
-            let known = mark.known_incarnations(floor).await?;
-            let session = self.database.acquire(Access::Write).await?;
-            let insert = (queries::CREATE, values.clone());
-            match session
-                .insert_above(insert, floor, (queries::TABLE, &known))
-                .await?
-            {
-                Insertion::Committed(id) => {
-                    mark.record(id).await;
-                    return Ok(id);
-                }
-                Insertion::OldId => self.skip_ids(floor).await?,
-                Insertion::NewIncarnation => mark.wait_for_incarnation().await?,
-            }
-        }
-        Err(Error::of(&DB_UNAVAILABLE).with_message(format!(
-            "the database repeats the ids of users: raise the sequence of users.id above {floor}"
-        )))
-    }
-
-    async fn skip_ids(&self, last_id: i64) -> Result<()> {
-        match user_ids::continue_above(self.database, last_id + OLD_ID_SKIP).await {
-            Ok(()) => {
-                tracing::warn!(last_id, "the database was behind the last id of a user, so it has skipped ids");
-                Ok(())
-            }
-            Err(error) if lacks_privilege(&error) => Err(error.with_message(
-                "the database repeats the ids of users, and refuses to skip them: in PostgreSQL, grant \
-                 UPDATE on the sequence of users.id",
-            )),
-            Err(error) => Err(error),
         }
     }
 
@@ -125,7 +116,7 @@ impl SqlTable<'_> {
         let (update, read) = ((queries::UPDATE, values), (queries::GET, values![id]));
         let session = self.database.acquire(Access::Write).await?;
         let rows = session.update(update, User::COLUMNS, read).await;
-        User::first(&rows.map_err(write_error)?)
+        User::first(&rows.map_err(update_error)?)
     }
 
     /// Returns whether the user existed.
@@ -141,28 +132,12 @@ fn key_column(email: &str) -> String {
     email_key(email).unwrap_or_else(|| format!("none-{:032x}", rand::random::<u128>()))
 }
 
-/// For programs that query the table with sqlx.
-impl<'r, R: sqlx::Row> sqlx::FromRow<'r, R> for User
-where
-    (i64, String, String, Option<i32>): sqlx::FromRow<'r, R>,
-{
-    fn from_row(row: &'r R) -> sqlx::Result<Self> {
-        let (id, name, email, age) = sqlx::FromRow::from_row(row)?;
-        Ok(Self {
-            id,
-            name,
-            email,
-            age,
-        })
-    }
-}
-
-/// Converts the error of a write. Only the email address is unique, so a duplicate is an address
-/// that another user has.
-fn write_error(error: Error) -> Error {
-    match is_duplicate(&error) {
-        true => Error::of(&USER_ALREADY_EXISTS),
-        false => error,
+/// An update changes no id, so a duplicate is an address that another user has.
+fn update_error(error: Error) -> Error {
+    if is_duplicate(&error) {
+        Error::of(&USER_ALREADY_EXISTS)
+    } else {
+        error
     }
 }
 
@@ -170,7 +145,7 @@ fn write_error(error: Error) -> Error {
 mod tests {
 
     use super::*;
-    use crate::user::{UserFields, UserStore};
+    use crate::user::{UserFields, UserRules, UserStore};
 
     /// Each insert of a user then violates a deferred constraint, so its commit fails.
     const FAIL_COMMITS: &str = "CREATE TABLE parents (id INTEGER PRIMARY KEY);
@@ -193,7 +168,7 @@ mod tests {
         );
         sqlx::raw_sql(script).execute(&earlier).await.unwrap();
         earlier.close().await;
-        let store = UserStore::open(&url, 0).await.unwrap();
+        let store = UserStore::open(&url, UserRules::default()).await.unwrap();
         assert_eq!(store.get(7).await.unwrap().name, "Li");
     }
 
@@ -208,13 +183,19 @@ mod tests {
             "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT, email TEXT, age INTEGER)";
         sqlx::raw_sql(create).execute(&blog).await.unwrap();
         blog.close().await;
-        let error = UserStore::open(&url, 0).await.err().unwrap().to_string();
+        let error = UserStore::open(&url, UserRules::default())
+            .await
+            .err()
+            .unwrap()
+            .to_string();
         assert!(error.contains("another program"), "{error}");
     }
 
     #[tokio::test]
     async fn a_user_is_not_acknowledged_if_the_commit_fails() {
-        let store = UserStore::open("sqlite::memory:", 0).await.unwrap();
+        let store = UserStore::open("sqlite::memory:", UserRules::default())
+            .await
+            .unwrap();
         let prepared = store.database().execute(FAIL_COMMITS, values![]).await;
         prepared.unwrap();
         let fields = UserFields {
@@ -222,6 +203,6 @@ mod tests {
             email: Some("alice@example.com".to_owned()),
             age: None,
         };
-        assert_eq!(store.create(fields).await.unwrap_err().code(), 500);
+        assert_eq!(store.create(fields, None).await.unwrap_err().code(), 500);
     }
 }

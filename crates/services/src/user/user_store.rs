@@ -1,10 +1,7 @@
 //! [`UserStore`]: users in a database, and the rules for them. All interfaces of the service use
 //! it.
 
-use std::{sync::Arc, time::Duration};
-
 use catena_app::audit::note_change;
-use catena_client::cadence;
 use catena_data::{Admission, Database, OpenError, row};
 use catena_middleware::{
     error::{Error, Result},
@@ -12,26 +9,21 @@ use catena_middleware::{
 };
 
 use super::{
-    USER_NOT_FOUND, cursor,
-    high_water_mark::HighWaterMark,
-    id_counter::IdCounter,
+    USER_NOT_FOUND, UserIds, cursor,
     kv_table::KvTable,
-    queries,
+    queries, sign_up,
     sql_table::{SqlTable, TABLES},
-    table::{Changes, ValidatedUser},
+    table::{Changes, SignUp, ValidatedUser},
 };
 
 /// The default number of users on a page.
 const LIST_DEFAULT: i64 = 20;
 
-/// The interval at which the store learns of ids that no sign-up has recorded.
-const PROTECTION_INTERVAL: Duration = Duration::from_secs(5);
-
 row! {
     /// A user.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct User {
-        /// The id: positive, and never reused.
+        /// The id, which is positive.
         pub id: i64,
         /// The name.
         pub name: String,
@@ -64,29 +56,37 @@ pub struct UserPatch {
     pub age: Option<Option<i64>>,
 }
 
+/// The settings for new and changed users.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct UserRules {
+    /// The lowest age that is accepted, if a user has an age.
+    pub age_min: u8,
+    /// Where new ids come from.
+    pub ids: UserIds,
+}
+
 /// The users in a database. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct UserStore {
     database: Database,
     admission: Admission,
-    age_min: u8,
-    /// For users in the store.
-    ids: Arc<IdCounter>,
-    /// For users in an SQL database, if there is a store too.
-    mark: Option<Arc<HighWaterMark>>,
+    rules: UserRules,
 }
 
-/// Calls a method of the table that the database has, if this instance may serve.
-macro_rules! call_table {
-    ($users:ident.$method:ident($($argument:expr),*), $statement:ident) => {{
+/// Runs an operation on the table that the database has, if this instance may serve.
+macro_rules! with_table {
+    ($users:ident, $statement:ident, |$table:ident| $operation:expr) => {{
         $users.admission.admit().await?;
         let trace = $users.database.trace(queries::$statement);
         let result = match $users.database.store() {
             Some(store) => {
-                let table = KvTable { store, ids: &$users.ids };
-                store.limited(table.$method($($argument),*)).await
+                let $table = KvTable { store };
+                store.limited($operation).await
             }
-            None => $users.sql_table().$method($($argument),*).await,
+            None => {
+                let $table = $users.sql_table();
+                $operation.await
+            }
         };
         trace.finish(&result);
         result
@@ -94,40 +94,27 @@ macro_rules! call_table {
 }
 
 impl UserStore {
-    /// Opens the database and migrates its schema. `age_min` is the lowest age that is accepted, if
-    /// a user has an age.
-    pub async fn open(url: &str, age_min: u8) -> Result<Self, OpenError> {
+    /// Opens the database and migrates its schema.
+    pub async fn open(url: &str, rules: UserRules) -> Result<Self, OpenError> {
         let database = Database::open(url, &TABLES).await?;
-        let users = Self::new(database, Admission::always(), age_min);
+        let users = Self::new(database, Admission::always(), rules);
         if users.database.store().is_none() {
             users.sql_table().check_owner().await?;
         }
         Ok(users)
     }
 
-    pub(super) fn new(database: Database, admission: Admission, age_min: u8) -> Self {
+    pub(super) fn new(database: Database, admission: Admission, rules: UserRules) -> Self {
         Self {
             database,
             admission,
-            age_min,
-            ids: Arc::default(),
-            mark: None,
+            rules,
         }
-    }
-
-    pub(super) fn with_mark(mut self, mark: Option<HighWaterMark>) -> Self {
-        self.mark = mark.map(Arc::new);
-        self
-    }
-
-    pub(super) fn mark(&self) -> Option<&HighWaterMark> {
-        self.mark.as_deref()
     }
 
     fn sql_table(&self) -> SqlTable<'_> {
         SqlTable {
             database: &self.database,
-            mark: self.mark(),
         }
     }
 
@@ -140,33 +127,20 @@ impl UserStore {
         &self.admission
     }
 
-    /// Makes a later loss of users noticeable, even if nobody signs up until then. For an SQL database,
-    /// it runs until it is dropped.
-    pub(super) async fn protect_ids(self) {
-        if let Some(store) = self.database.store() {
-            // The health check reports a store that does not answer.
-            while store.limited(self.ids.mark_existing(store)).await.is_err() {
-                cadence::pause(PROTECTION_INTERVAL).await;
-            }
-        }
-        if let Some(mark) = &self.mark {
-            mark.prefetch().await;
-            loop {
-                mark.catch_up().await;
-                cadence::pause(PROTECTION_INTERVAL).await;
-            }
-        }
-    }
-
-    /// Creates a user.
-    pub async fn create(&self, input: UserFields) -> Result<User> {
-        let user = self.check(input)?;
-        call_table!(self.insert(user), CREATE)
+    /// Creates a user. If a user was created with the same idempotency key and the same fields, it returns
+    /// that user instead.
+    pub async fn create(&self, input: UserFields, idempotency_key: Option<&str>) -> Result<User> {
+        let request = SignUp::new(self.check(input)?, idempotency_key);
+        with_table!(self, CREATE, |table| sign_up::create(
+            &table,
+            &request,
+            self.rules.ids
+        ))
     }
 
     /// Returns a user.
     pub async fn get(&self, id: i64) -> Result<User> {
-        call_table!(self.get(id), GET)?.ok_or_else(not_found)
+        with_table!(self, GET, |table| table.get(id))?.ok_or_else(not_found)
     }
 
     /// Returns a page of users, sorted by id, and the cursor of the next page. The cursor is empty
@@ -177,7 +151,7 @@ impl UserStore {
         checker.finish()?;
         let (after, limit) = (cursor::read(cursor)?, limit.unwrap_or(LIST_DEFAULT));
         // One user more than requested shows whether there is another page.
-        let mut users = call_table!(self.list(after, limit + 1), LIST)?;
+        let mut users = with_table!(self, LIST, |table| table.list(after, limit + 1))?;
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         let more = users.len() > limit;
         users.truncate(limit);
@@ -192,20 +166,20 @@ impl UserStore {
     pub async fn update(&self, id: i64, input: UserFields) -> Result<User> {
         note_change("users-update", &id.to_string());
         let user = self.check(input)?;
-        call_table!(self.update(id, user.into()), UPDATE)?.ok_or_else(not_found)
+        with_table!(self, UPDATE, |table| table.update(id, user.into()))?.ok_or_else(not_found)
     }
 
     /// Changes some fields of a user.
     pub async fn patch(&self, id: i64, patch: UserPatch) -> Result<User> {
         note_change("users-update", &id.to_string());
         let changes = self.check_patch(patch)?;
-        call_table!(self.update(id, changes), UPDATE)?.ok_or_else(not_found)
+        with_table!(self, UPDATE, |table| table.update(id, changes))?.ok_or_else(not_found)
     }
 
-    /// Deletes a user. The id is not reused.
+    /// Deletes a user.
     pub async fn delete(&self, id: i64) -> Result<()> {
         note_change("users-delete", &id.to_string());
-        let has_existed = call_table!(self.delete(id), DELETE)?;
+        let has_existed = with_table!(self, DELETE, |table| table.delete(id))?;
         has_existed.then_some(()).ok_or_else(not_found)
     }
 
@@ -213,7 +187,7 @@ impl UserStore {
         let mut checker = Checker::new();
         checker.text(&fields::NAME, input.name.as_deref());
         check_email(&mut checker, input.email.as_deref());
-        checker.integer(&fields::age(self.age_min), input.age);
+        checker.integer(&fields::age(self.rules.age_min), input.age);
         checker.finish()?;
         Ok(ValidatedUser {
             name: input.name.unwrap_or_default(),
@@ -230,7 +204,7 @@ impl UserStore {
         check_email(&mut checker, patch.email.as_deref());
 
         let age = patch.age.flatten();
-        checker.integer(&fields::age(self.age_min), age);
+        checker.integer(&fields::age(self.rules.age_min), age);
         checker.finish()?;
         Ok(Changes {
             name: patch.name,

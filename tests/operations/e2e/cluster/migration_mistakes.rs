@@ -31,8 +31,7 @@ pub(crate) fn add_cases(suite: &mut Suite) {
         wrong_flags_of_the_command_change_nothing,
         cancel_needs_a_write_to_the_old_cluster,
         wrong_directory_on_the_way_back_is_stopped,
-        bumped_revision_moves_there_and_back,
-        lease_of_a_data_loss_moves_there_and_back
+        bumped_revision_moves_there_and_back
     );
 }
 
@@ -263,20 +262,6 @@ async fn bumped_revision_moves_there_and_back(
     migration.run(&mut machine.cluster).await?;
     machine.way_back()?.run(&mut machine.cluster).await?;
     ensure!(machine.client()?.revision().await? == revision);
-    machine.has_the_data().await
-}
-
-/// A Catena member grants this lease after a restore, and only etcd lists it.
-async fn lease_of_a_data_loss_moves_there_and_back(
-    machine: &mut Machine,
-    migration: Migration,
-) -> Result<()> {
-    machine
-        .client()?
-        .grant(9_000_000_000, 0x6c6f_7374_6461_7461)
-        .await?;
-    migration.run(&mut machine.cluster).await?;
-    machine.way_back()?.run(&mut machine.cluster).await?;
     machine.has_the_data().await
 }
 

@@ -247,10 +247,6 @@ async fn drain_moves_clients_and_writes(world: &World) -> Result<()> {
     })
     .await?;
     ensure!(!world.traffic.handovers()?.is_empty());
-    // Y10. The new writer's database may lack the last users.
-    let read_counter = "etcdctl get /users/v1/default/last-id --print-value-only";
-    let counter = until(&store(next), read_counter, |_| true).await?;
-    ensure!(counter.trim() == "gap", "{counter}");
 
     until(
         GLOBAL,

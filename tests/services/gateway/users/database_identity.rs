@@ -13,11 +13,7 @@ use sqlx::{Connection, SqliteConnection};
 use tempfile::{TempDir, tempdir};
 use tonic::Code;
 
-use super::{
-    high_water_mark::wait_for_mark,
-    incarnations::stop,
-    instance::{UserInstance, app},
-};
+use super::instance::{UserInstance, app};
 use crate::fixture::{STEP_TIMEOUT, channel, loopback, start_store};
 
 const REFUSAL: &str = "catena ctl database use";
@@ -85,11 +81,11 @@ pub(crate) async fn check_shared_database(url: &str) {
     assert!(!is_accepted(&other).await);
 }
 
-/// Y10. Checks that each switch between the store and this empty database leaves one gap in the ids.
+/// Checks that an operator must confirm each switch between the store and this empty database.
 pub(crate) async fn check_switch_of_databases(url: &str) {
     let (_store, kv) = start_store().await;
     let first = UserInstance::open(&kv, "store:").await;
-    assert_eq!(first.create("").await.unwrap().id, 1);
+    first.create("").await.unwrap();
     first.service.close().await;
 
     for url in [url, "store:"] {
@@ -97,28 +93,16 @@ pub(crate) async fn check_switch_of_databases(url: &str) {
         assert!(!is_accepted(&instance).await, "{url}");
         run_printed_command(&kv, &instance).await;
         wait_for_service(&instance).await;
-        let id = instance.create("").await.unwrap().id;
-        assert!(id >= 10_000_000_000, "{url}: {id}");
-        let skipped = stop(&kv, instance).await;
-        let skipped = if url.starts_with("sqlite") {
-            skipped
-        } else {
-            0
-        };
+        instance.service.close().await;
 
         let restarted = UserInstance::open(&kv, url).await;
-        wait_for_service(&restarted).await;
-        assert_eq!(
-            restarted.create("").await.unwrap().id,
-            id + skipped + 1,
-            "{url}"
-        );
+        assert!(is_accepted(&restarted).await, "{url}");
         restarted.service.close().await;
     }
 }
 
 #[tokio::test]
-async fn switch_of_databases_leaves_a_gap() {
+async fn switch_of_databases_needs_a_command() {
     check_switch_of_databases(&sqlite(&tempdir().unwrap(), "a")).await;
 }
 
@@ -251,71 +235,6 @@ async fn only_the_newest_state_of_a_file_is_served_without_a_command() {
         ids.push(id);
         instance.service.close().await;
     }
-}
-
-/// Y10. The lost file has had the ids 1 and 2.
-#[tokio::test]
-async fn file_that_replaces_a_lost_one_repeats_no_id() {
-    let (_store, kv) = start_store().await;
-    let directory = tempdir().unwrap();
-    let original = UserInstance::open(&kv, &sqlite(&directory, "a")).await;
-    wait_for_progress(&kv, None).await;
-    copy(&directory, "a", "old");
-    let mut ids = Vec::new();
-    for _ in 0..2 {
-        ids.push(original.create("").await.unwrap().id);
-    }
-    original.service.close().await;
-
-    // The same refused file returns twice. The last file is empty.
-    let refused = UserInstance::open(&kv, &sqlite(&directory, "old")).await;
-    assert!(!is_accepted(&refused).await);
-    refused.service.close().await;
-    copy(&directory, "old", "same");
-
-    for name in ["old", "same", "empty"] {
-        let instance = UserInstance::open(&kv, &sqlite(&directory, name)).await;
-        assert!(!is_accepted(&instance).await, "{name}");
-        run_printed_command(&kv, &instance).await;
-        wait_for_service(&instance).await;
-        wait_for_progress(&kv, Some(0)).await;
-
-        let id = instance.create("").await.unwrap().id;
-        assert!(!ids.contains(&id), "{name}: {id} is in {ids:?}");
-        ids.push(id);
-        instance.service.close().await;
-    }
-}
-
-/// Y10. The instance crashes just after its last answer, and its disk loses the last users.
-#[tokio::test]
-async fn file_that_lacks_a_user_after_a_crash_repeats_no_id() {
-    let (_store, kv) = start_store().await;
-    let directory = tempdir().unwrap();
-    let open = async |name: &str| UserInstance::open_embedded(&kv, &sqlite(&directory, name)).await;
-
-    let original = open("a").await;
-    wait_for_progress(&kv, None).await;
-    copy(&directory, "a", "snapshot");
-    for created in join_all((0..20).map(|_| original.create(""))).await {
-        assert!(created.unwrap().id <= 20);
-    }
-    wait_for_mark(&kv, 20).await;
-    drop(original);
-
-    let without_store = UserInstance::open(&absent_store(), &sqlite(&directory, "snapshot")).await;
-    wait_for_service(&without_store).await;
-    let refusal = without_store.create("").await.unwrap_err();
-    assert!(refusal.message().contains("may be an old one"), "{refusal}");
-    without_store.service.close().await;
-
-    // On a busy machine, the file's number has risen since the snapshot.
-    let returned = open("snapshot").await;
-    if !is_accepted(&returned).await {
-        run_printed_command(&kv, &returned).await;
-        wait_for_service(&returned).await;
-    }
-    assert!(returned.create("").await.unwrap().id > 20);
 }
 
 /// D6.

@@ -15,7 +15,7 @@ use crate::{
         Options, TestGateway, Transport,
         http_client::{Client, Version},
     },
-    users::{api, database_identity, high_water_mark, incarnations},
+    users::{api, database_identity, sign_ups},
 };
 
 /// Time limit for the service to recover, on a busy machine.
@@ -77,9 +77,7 @@ async fn postgres_stores_users_and_respects_deadlines() -> Result<()> {
     };
     database_identity::check_shared_database(&url).await;
     database_identity::check_switch_of_databases(&server.create_database()?).await;
-    high_water_mark::check_restores(&server.create_database()?).await;
-    high_water_mark::check_move_to_another_store(&server.create_database()?).await;
-    high_water_mark::check_changed_sequence(&server.create_database()?).await;
+    sign_ups::check_sign_ups(&server.create_database()?).await;
     let gateway = start_gateway(&url, Transport::Channel).await;
     api::check_user_lifecycle(&gateway).await;
     api::check_ids_are_not_reused(&gateway).await;
@@ -120,46 +118,13 @@ async fn mysql_stores_users_and_respects_deadlines() -> Result<()> {
     check_mysql_family(DatabaseKind::MySql).await
 }
 
-/// Y10.
-#[tokio::test]
-async fn restore_of_postgres_repeats_no_unrecorded_id() -> Result<()> {
-    check_unrecorded_ids(DatabaseKind::Postgres).await
-}
-
-/// Y10.
-#[tokio::test]
-async fn restore_of_mariadb_repeats_no_unrecorded_id() -> Result<()> {
-    check_unrecorded_ids(DatabaseKind::MariaDb).await
-}
-
-/// Y10.
-#[tokio::test]
-async fn restore_of_mysql_repeats_no_unrecorded_id() -> Result<()> {
-    check_unrecorded_ids(DatabaseKind::MySql).await
-}
-
-async fn check_unrecorded_ids(kind: DatabaseKind) -> Result<()> {
-    let Some((mut server, url)) = start(kind).await? else {
-        return Ok(());
-    };
-    incarnations::check_dumps_during_outages(&url).await;
-    incarnations::check_restarts(&mut server).await;
-    if kind == DatabaseKind::Postgres {
-        incarnations::check_role_that_cannot_skip_ids(&mut server).await;
-    } else {
-        incarnations::check_several_primaries(&server).await;
-    }
-    Ok(())
-}
-
 async fn check_mysql_family(kind: DatabaseKind) -> Result<()> {
     let Some((server, url)) = start(kind).await? else {
         return Ok(());
     };
     database_identity::check_shared_database(&url).await;
     database_identity::check_switch_of_databases(&server.create_database()?).await;
-    high_water_mark::check_restores(&server.create_database()?).await;
-    high_water_mark::check_move_to_another_store(&server.create_database()?).await;
+    sign_ups::check_sign_ups(&server.create_database()?).await;
     let gateway = start_gateway(&url, Transport::Local).await;
     api::check_user_lifecycle(&gateway).await;
     api::check_ids_are_not_reused(&gateway).await;

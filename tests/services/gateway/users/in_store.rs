@@ -4,16 +4,15 @@ use std::{sync::Arc, time::Duration};
 
 use catena_api::user::{DeleteUserRequest, PatchUserRequest, users_server::Users};
 use catena_client::{Kv, Remote, pb::CompactionRequest, request};
-use catena_services::user::check_database_url;
-use framework::{Cluster, Setup, Target, wait_until};
+use catena_services::user::{UserIds, check_database_url};
+use framework::{Cluster, Setup, Target};
 use futures_util::future::join_all;
-use rand::{Rng, SeedableRng, rngs::StdRng};
 use tonic::{Code, Request};
 
 use super::instance::{UserInstance, app};
 use crate::{
     fixture::{
-        Options, STEP_TIMEOUT, TestGateway, Transport,
+        Options, TestGateway, Transport,
         http_client::{Client, Version},
         start_store,
     },
@@ -22,7 +21,9 @@ use crate::{
 
 const COUNTER: &str = "/users/v1/default/last-id";
 
-const GAP_MIN: i64 = 10_000_000_000;
+async fn open_counting(kv: &Arc<dyn Kv>, namespace: &str) -> UserInstance {
+    UserInstance::with_ids(app(kv, namespace), "store:", UserIds::Counted).await
+}
 
 async fn start_gateway(kv: Arc<dyn Kv>, transport: Transport) -> TestGateway {
     TestGateway::start_with(Options {
@@ -128,7 +129,7 @@ async fn repeating_an_abandoned_creation_leaves_one_user() {
 #[tokio::test]
 async fn ids_count_per_namespace_and_survive_a_compaction() {
     let (_store, kv) = start_store().await;
-    let instance = UserInstance::open(&kv, "store:").await;
+    let instance = open_counting(&kv, "default").await;
     assert_eq!(instance.create("a@example.com").await.unwrap().id, 1);
     let delete = Request::new(DeleteUserRequest { id: 1 });
     instance.users.delete(delete).await.unwrap();
@@ -140,7 +141,7 @@ async fn ids_count_per_namespace_and_survive_a_compaction() {
     kv.compact(compaction).await.unwrap();
     assert_eq!(instance.create("a@example.com").await.unwrap().id, 2);
 
-    let other = UserInstance::open_in(app(&kv, "other"), "store:").await;
+    let other = open_counting(&kv, "other").await;
     assert_eq!(other.list().await.unwrap(), []);
     assert_eq!(other.create("a@example.com").await.unwrap().id, 1);
 }
@@ -158,107 +159,29 @@ fn urls_are_checked_without_opening_the_database() {
     }
 }
 
-/// Y10.
 #[tokio::test]
-async fn no_id_is_given_twice_across_deletions_compactions_and_restarts() {
+async fn counter_of_an_earlier_release_goes_on_unless_it_asks_for_a_gap() {
     let (_store, kv) = start_store().await;
-    for seed in 0..12 {
-        let mut random = StdRng::seed_from_u64(seed);
-        let open = async || UserInstance::open_in(app(&kv, &format!("n{seed}")), "store:").await;
-        let mut instances = [open().await, open().await];
-        let mut last_id = 0;
-        let mut is_deleted = false;
+    let instance = open_counting(&kv, "default").await;
+    kv.put(request::put(COUNTER, "offset 500")).await.unwrap();
+    assert_eq!(instance.create("").await.unwrap().id, 502);
+    assert_eq!(instance.create("").await.unwrap().id, 503);
 
-        for _ in 0..12 {
-            match random.random_range(0..4) {
-                0 => {
-                    let deleted = kv.delete_range(request::delete_prefix("")).await.unwrap();
-                    let compaction = CompactionRequest {
-                        revision: deleted.header.unwrap().revision,
-                        physical: false,
-                    };
-                    let _may_be_compacted_already = kv.compact(compaction).await;
-                    is_deleted = last_id > 0;
-                }
-                1 => instances[random.random_range(0..2)] = open().await,
-                _ => {
-                    let created =
-                        join_all(instances.iter().map(|instance| instance.create(""))).await;
-                    let mut ids = Vec::from_iter(created.iter().flatten().map(|user| user.id));
-                    ids.sort_unstable();
-                    if is_deleted {
-                        assert!(ids.is_empty(), "seed {seed}: {created:?}");
-                    } else {
-                        assert_eq!(ids, [last_id + 1, last_id + 2], "seed {seed}: {created:?}");
-                        last_id += 2;
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Y10.
-#[tokio::test]
-async fn counter_of_an_earlier_release_is_protected_until_the_printed_command() {
-    let (_store, kv) = start_store().await;
-    kv.put(request::put(COUNTER, "")).await.unwrap();
-
-    let instance = UserInstance::open(&kv, "store:").await;
-    let has_marker = async || {
-        let leases = kv.leases().await.ok()?.leases;
-        leases
-            .into_iter()
-            .find(|lease| lease.id >> 32 == 0x7573_6572)
-    };
-    wait_until("the marker exists", STEP_TIMEOUT, has_marker)
+    kv.put(request::put(COUNTER, "offset 500 gap"))
         .await
         .unwrap();
+    let from_clock = instance.create("").await.unwrap().id;
+    assert!(from_clock > 1 << 50, "{from_clock}");
+}
+
+#[tokio::test]
+async fn counter_that_is_behind_continues_after_the_last_user() {
+    let (_store, kv) = start_store().await;
+    let instance = open_counting(&kv, "default").await;
+    instance.create("").await.unwrap();
+    kv.put(request::put(COUNTER, "offset 500")).await.unwrap();
+    assert_eq!(instance.create("").await.unwrap().id, 503);
 
     kv.delete_range(request::delete(COUNTER)).await.unwrap();
-    let refusal = instance.create("").await.unwrap_err();
-    assert_eq!(refusal.code(), Code::Unavailable);
-    assert!(
-        refusal.message().contains(&format!("put {COUNTER} gap")),
-        "{refusal}"
-    );
-
-    kv.put(request::put(COUNTER, "being recovered"))
-        .await
-        .unwrap();
-    assert_eq!(
-        instance.create("").await.unwrap_err().code(),
-        Code::Unavailable
-    );
-    kv.put(request::put(COUNTER, "")).await.unwrap();
-    assert_eq!(instance.create("").await.unwrap().id, 3);
-
-    kv.put(request::put(COUNTER, "offset 500")).await.unwrap();
-    assert_eq!(instance.create("").await.unwrap().id, 505);
-
-    kv.put(request::put(COUNTER, "gap")).await.unwrap();
-    let after_gap = instance.create("").await.unwrap().id;
-    assert!(after_gap > GAP_MIN, "{after_gap}");
-    assert_eq!(instance.create("").await.unwrap().id, after_gap + 1);
-}
-
-/// Y10. A put with an empty value, as by release 0.6.0, drops the offset.
-#[tokio::test]
-async fn counter_that_is_below_a_known_id_leaves_a_gap() {
-    let (_store, kv) = start_store().await;
-    kv.put(request::put(COUNTER, "offset 500")).await.unwrap();
-    let running = UserInstance::open(&kv, "store:").await;
-    assert_eq!(running.create("").await.unwrap().id, 502);
-
-    // Only the instance knows the id.
-    kv.delete_range(request::delete_prefix("/users/"))
-        .await
-        .unwrap();
-    kv.put(request::put(COUNTER, "")).await.unwrap();
-    assert!(running.create("").await.unwrap().id > GAP_MIN);
-
-    // Only the user's key has the id.
-    kv.put(request::put(COUNTER, "offset 5")).await.unwrap();
-    let restarted = UserInstance::open(&kv, "store:").await;
-    assert!(restarted.create("").await.unwrap().id > GAP_MIN);
+    assert_eq!(instance.create("").await.unwrap().id, 504);
 }

@@ -1,8 +1,6 @@
 //! The gateway, the user service and the chat service, each in a process with its own user.
 
 use anyhow::{Context, Result, ensure};
-use catena_api::etcd::etcdserverpb::{AuthRoleRevokePermissionRequest, auth_client::AuthClient};
-use catena_client::Retry;
 use framework::{RunningTool, Target, free_port, http_request_with, wait_until};
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
@@ -155,47 +153,6 @@ pub(super) async fn built_in_services_do_their_jobs(target: Target) -> Result<()
         ensure!(denied.is_none(), "{denied:?}");
     }
     used
-}
-
-/// A role that was written by hand for release 0.6.0 may lack this right.
-pub(super) async fn sql_users_need_no_right_for_their_highest_id(target: Target) -> Result<()> {
-    let (store, dir) = (Store::start(target).await?, tempfile::tempdir()?);
-    store.grant("gateway")?;
-    store.grant("user")?;
-    let right = AuthRoleRevokePermissionRequest {
-        role: "user~default".to_owned(),
-        key: "/users/v1/default/".into(),
-        range_end: "/users/v1/default0".into(),
-    };
-    let revoke = |channel, request| async move {
-        AuthClient::new(channel)
-            .role_revoke_permission(request)
-            .await
-    };
-    store.root.call(Retry::Always, right, revoke).await?;
-
-    let client = Client {
-        address: format!("127.0.0.1:{}", free_port()),
-        authorization: String::new(),
-    };
-    let listen = format!("--gateway-listen={}", client.address);
-    let database = format!("--user-database=sqlite:{}/users.db", dir.path().display());
-    let _gateway = run(&store, "gateway", &[&listen, "--gateway-built-in=user"])?;
-    let users = run(&store, "user", &[&database, "--user-listen=127.0.0.1:0"])?;
-
-    client.get(200, "/users").await?;
-    let ann = json!({"name": "Ann"});
-    client.expect(201, "POST /users", &[], &ann).await?;
-    wait_until("the service warns", STEP_TIMEOUT, async || {
-        let log = users.output();
-        let mut warnings = log
-            .lines()
-            .filter(|line| line.contains("cannot record the ids"));
-        warnings
-            .any(|line| line.contains("permission denied"))
-            .then_some(())
-    })
-    .await
 }
 
 async fn use_services(store: &Store, address: String, admin: String, nacos: String) -> Result<()> {

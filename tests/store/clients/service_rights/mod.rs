@@ -10,7 +10,7 @@ use framework::{Target, case};
 use futures_util::future::LocalBoxFuture;
 
 use self::{
-    built_in::{built_in_services_do_their_jobs, sql_users_need_no_right_for_their_highest_id},
+    built_in::built_in_services_do_their_jobs,
     command::{
         invalid_requests_change_nothing, second_run_changes_only_what_differs,
         services_are_refused_the_keys_of_others, user_without_password_needs_its_certificate,
@@ -22,7 +22,6 @@ type Case = framework::Case<fn(Target) -> LocalBoxFuture<'static, Result<()>>>;
 
 pub(crate) const CASES: &[Case] = &[
     case!(built_in_services_do_their_jobs),
-    case!(sql_users_need_no_right_for_their_highest_id),
     case!(own_service_registers_discovers_and_reads_its_documents),
     case!(services_are_refused_the_keys_of_others),
     case!(second_run_changes_only_what_differs),
