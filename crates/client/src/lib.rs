@@ -27,7 +27,6 @@ pub mod actor;
 mod backoff;
 #[doc(hidden)]
 pub mod cadence;
-mod deprecated;
 pub mod election;
 mod error;
 #[doc(hidden)]

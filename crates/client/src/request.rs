@@ -13,9 +13,6 @@
 
 use bytes::Bytes;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::range_answer;
 use crate::pb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
     RequestOp, ResponseOp, TxnRequest, WatchCreateRequest,

@@ -13,9 +13,6 @@ use std::{
 use futures_util::Stream;
 use tokio::sync::{Notify, mpsc, watch};
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::Gone;
 use crate::{
     Error, Result,
     pb::{Event, ResponseHeader},

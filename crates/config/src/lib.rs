@@ -41,7 +41,6 @@
 mod apply;
 pub mod center;
 mod config;
-mod deprecated;
 mod documents;
 mod error;
 mod listener;
@@ -60,9 +59,6 @@ pub use apply::{
 };
 pub use center::{Change, ConfigCenter, CurrentDocument, ExpectedVersion};
 pub use config::Config;
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use deprecated::{Applied, Current, Expect, Invalid, Revision, SealFault, Watched};
 #[doc(hidden)]
 pub use documents::outline;
 pub use documents::{

@@ -35,7 +35,6 @@ mod acme_challenge;
 pub mod admin;
 pub mod chat;
 mod config_api;
-mod deprecated;
 mod digest;
 mod endpoints;
 mod gateway;
@@ -66,9 +65,6 @@ pub mod web;
 pub use access::annotated_operations;
 pub use catena_app::{NO_INSTANCE, balanced_transport};
 pub use catena_middleware::extract;
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use deprecated::{UserCalls, balanced};
 pub use gateway::{Gateway, GatewayOptions, MIDDLEWARE, definition};
 #[doc(hidden)]
 pub use https::redirect_address;

@@ -11,10 +11,6 @@ pub struct ParsedSettings {
     pub flags: Vec<String>,
 }
 
-/// Old name of [`ParsedSettings`].
-#[doc(hidden)]
-pub type Read = ParsedSettings;
-
 /// Parses arguments and environment variables.
 pub fn flags(
     arguments: &[String],

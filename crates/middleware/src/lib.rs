@@ -33,7 +33,6 @@ pub mod chain;
 pub mod compression;
 pub mod cors;
 pub mod deadline;
-mod deprecated;
 pub mod envelope;
 pub mod error;
 pub mod extract;
@@ -73,9 +72,6 @@ pub use calls::{
 };
 pub use chain::{Chain, Limits, RouteLimits};
 pub use deadline::Deadline;
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use deprecated::{Record, record};
 pub use envelope::Success;
 pub use error::{Error, Reason, Result, reasons};
 pub use lifecycle::Health;

@@ -29,10 +29,6 @@ use crate::{
     serve::ServerHandle,
 };
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::{depart, note_route};
-
 /// How long shutdown waits for callers to learn that the instance is draining.
 pub const PROPAGATION: Duration = Duration::from_secs(2);
 

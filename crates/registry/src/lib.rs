@@ -22,7 +22,6 @@
 
 pub mod balance;
 pub mod channel;
-mod deprecated;
 pub mod discover;
 mod error;
 pub mod health;
@@ -39,8 +38,6 @@ mod store;
 pub mod guide {}
 
 pub use catena_config as config;
-#[doc(hidden)]
-pub use deprecated::{NotUlid, RegState};
 pub use discover::{Change, Discovery, ServiceInfo, Snapshot, Updated, Watcher};
 pub use error::{Error, Result};
 pub use layout::{Layout, Override, ServiceSettings};

@@ -6,7 +6,6 @@
 //! - [`mod@panic`]: a hook that ends the process on a panic, except in request handlers;
 //! - `trace`: spans, and the figures of requests and calls (internal).
 
-mod deprecated;
 pub mod log;
 pub mod metrics;
 pub mod panic;

@@ -24,10 +24,6 @@ use std::{
     process,
 };
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::{cover, uncovered};
-
 thread_local! {
     static IS_CAUGHT: Cell<bool> = const { Cell::new(false) };
 }

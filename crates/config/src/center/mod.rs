@@ -35,9 +35,6 @@ pub mod schema;
 mod shared_watch;
 mod watch;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::{Current, Expect};
 pub use authors::{Deletion, HistoryEntry, VerifiedAuthor};
 pub use config_center::{ConfigCenter, CurrentDocument};
 pub use content_watch::ContentWatch;

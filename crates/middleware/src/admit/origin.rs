@@ -11,9 +11,6 @@ use http::{HeaderName, Request, header};
 use super::{content, host};
 use crate::error::{Error, Result, reasons};
 
-#[doc(hidden)]
-pub use crate::deprecated::admit_programs;
-
 /// The header in which a browser says whether the page has the origin of the request.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 

@@ -25,10 +25,6 @@ use crate::{
     request::context,
 };
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::Outgoing;
-
 /// Any error of a transport.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 

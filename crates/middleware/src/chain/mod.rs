@@ -36,9 +36,6 @@ use crate::{
 };
 
 pub use self::service::ChainService;
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::Chained;
 
 /// The names of the steps, outermost first.
 pub const ORDER: [&str; 10] = [

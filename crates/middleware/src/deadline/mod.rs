@@ -15,8 +15,5 @@ pub(crate) mod body;
 mod deadline;
 pub(crate) mod header;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::{outbound, write_grpc};
 pub use deadline::{Deadline, MARGIN, outbound_timeout};
 pub use header::{GRPC_TIMEOUT, REQUEST_TIMEOUT_MS, grpc_timeout_value};

@@ -11,10 +11,6 @@
 
 use tonic::Code;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::{grpc_of_error, grpc_of_foreign, http_of_grpc};
-
 /// The reasons that this crate uses: name, HTTP status, and the texts in Chinese and English.
 pub mod reasons {
     #![allow(missing_docs, reason = "the texts describe them")]

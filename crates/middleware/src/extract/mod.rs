@@ -19,9 +19,6 @@ mod param;
 mod query;
 mod text_fields;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::Form;
 pub use body::Json;
 pub use form::FormBody;
 pub use headers::Headers;

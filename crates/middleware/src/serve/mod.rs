@@ -30,9 +30,6 @@ mod tls;
 mod unread_body;
 mod write_timeout;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::Serving;
 pub use close_signal::CloseSignal;
 pub use limits::ConnectionLimits;
 #[doc(hidden)]

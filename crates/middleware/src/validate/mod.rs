@@ -14,9 +14,6 @@ pub mod fields;
 mod id;
 mod rule;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::id;
 pub use checker::{Checker, VIOLATIONS_MAX};
 pub use field::{Field, Violation};
 pub use id::parse_id;

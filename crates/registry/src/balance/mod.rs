@@ -49,9 +49,6 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "kept for programs that use the old names")]
-pub use crate::deprecated::{Key, Otherwise, SlotView};
 pub use balancer::{Balancer, Context, Pick, Token};
 pub(crate) use candidates::Selection;
 pub use candidates::{Exclusion, Fallback, Selector};

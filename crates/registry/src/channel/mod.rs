@@ -72,9 +72,6 @@ mod used_instances;
 
 use std::time::Duration;
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "kept for programs that use the old names")]
-pub use crate::deprecated::{AnswerBody, Limit};
 pub use catena_http_client::{Identity, ReplayableBody, Roots, TlsOptions};
 pub use error::Error;
 pub use grpc::Channel;

@@ -45,8 +45,6 @@ pub(crate) use self::{
     client_slot::{claim as claim_slot, subscribers},
     registration_task::{Counters, RegistrationTask, StoreContext},
 };
-#[doc(hidden)]
-pub use crate::deprecated::RegState;
 use crate::{Error, Instance, Layout, Registry, Result, Status, Ulid};
 
 /// Registers instances.

@@ -3,7 +3,7 @@
 //! An input is text. If its first line is `file`, the rest is the content of a file. Otherwise each
 //! further line is an argument, or a variable if it starts with `ETCD_`.
 
-use catena::fuzzing::{self, Read};
+use catena::fuzzing::{self, ParsedSettings};
 
 use crate::{
     check_error,
@@ -58,7 +58,7 @@ fn flags(text: &str) {
 
     let arguments: Vec<String> = arguments.into_iter().map(str::to_owned).collect();
     match fuzzing::flags(&arguments, &variables) {
-        Ok(Read { settings, flags }) => {
+        Ok(ParsedSettings { settings, flags }) => {
             let again = fuzzing::flags(&flags, &[]).expect("generated flags are valid");
             assert_eq!(again.settings, settings, "{flags:?}");
         }

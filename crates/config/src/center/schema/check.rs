@@ -55,9 +55,9 @@ impl Schema {
     }
 
     /// All violations in a tree, up to a limit.
-    pub fn check(&self, tree: &Value, coercion: impl Into<Coercion>) -> Vec<Violation> {
+    pub fn check(&self, tree: &Value, coercion: Coercion) -> Vec<Violation> {
         let mut found = Vec::new();
-        self.check_at(tree, "", coercion.into(), &mut found);
+        self.check_at(tree, "", coercion, &mut found);
         found.truncate(VIOLATIONS_MAX);
         found
     }

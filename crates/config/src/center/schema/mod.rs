@@ -18,9 +18,6 @@ mod storage;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use crate::deprecated::Strings;
 pub use check::Coercion;
 pub use parse::Schema;
 pub use storage::SCHEMA_BYTES_MAX;
