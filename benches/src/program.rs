@@ -103,12 +103,8 @@ fn check_out(revision: &str, tree: &Path) -> Result<()> {
 }
 
 fn build(tree: &Path, target: &Path, binary: &str) -> Result<PathBuf> {
-    // In 0.2.0 and 0.3.0, only the profile `dist` is fully optimised.
-    let has_exceptions =
-        fs::read_to_string(tree.join("Cargo.toml"))?.contains("[profile.dist.package]");
-    let profile = if has_exceptions { "dist" } else { "release" };
     let status = framework::cargo()
-        .args(["build", "--quiet", "--profile", profile, "--bin", binary])
+        .args(["build", "--quiet", "--release", "--bin", binary])
         // Selects the same features of the libraries as here, so that they are not compiled again.
         .args(["--package", "catena", "--package", "catena-benches"])
         .arg("--target-dir")
@@ -117,5 +113,5 @@ fn build(tree: &Path, target: &Path, binary: &str) -> Result<PathBuf> {
         .status()
         .context("cargo cannot be run")?;
     ensure!(status.success(), "{} does not build", tree.display());
-    Ok(target.join(profile).join(binary))
+    Ok(target.join("release").join(binary))
 }

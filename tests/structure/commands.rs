@@ -64,16 +64,14 @@ fn installations_have_no_unoptimised_crate() {
     for file in ["Cargo.toml", ".cargo/config.toml"] {
         let text = fs::read_to_string(root().join(file)).unwrap();
         let settings: Table = text.parse().unwrap();
-        for name in ["release", "dist"] {
-            let Some(profile) = settings["profile"].get(name) else {
-                continue;
-            };
-            assert!(profile.get("opt-level").is_none(), "{file}: {name}");
-            let exceptions = profile.get("package").and_then(Value::as_table);
-            for (package, exception) in exceptions.into_iter().flatten() {
-                let level = exception.get("opt-level").and_then(Value::as_integer);
-                assert_ne!(level, Some(0), "{file}: {name}: {package}");
-            }
+        let Some(profile) = settings["profile"].get("release") else {
+            continue;
+        };
+        assert!(profile.get("opt-level").is_none(), "{file}");
+        let exceptions = profile.get("package").and_then(Value::as_table);
+        for (package, exception) in exceptions.into_iter().flatten() {
+            let level = exception.get("opt-level").and_then(Value::as_integer);
+            assert_ne!(level, Some(0), "{file}: {package}");
         }
     }
 }

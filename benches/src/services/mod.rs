@@ -4,7 +4,7 @@
 //! cargo run --release -p catena-benches -- services
 //! ```
 //!
-//! The profile `dist` is that of published binaries. Its link-time optimisation matters here, since a
+//! The profile `release` is that of published binaries. Its link-time optimisation matters here, since a
 //! request passes many small functions.
 //!
 //! | request | minimal server | compared with it |

@@ -14,7 +14,7 @@ fn describe_build(profile: &str, features: &str) -> String {
     let remark = match profile {
         "dev" => " (only the store is optimised)",
         "quick" => " (partly optimised)",
-        "release" | "dist" => " (fully optimised)",
+        "release" => " (fully optimised)",
         _ => "",
     };
 
