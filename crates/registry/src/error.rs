@@ -59,7 +59,7 @@ pub enum Error {
     Store(#[from] catena_client::Error),
     /// The cache file of discovery cannot be used.
     #[error("cannot use cache file {path:?}: {reason}")]
-    ColdFile {
+    CacheFile {
         /// The file's path.
         path: String,
         /// Why it cannot be used.
@@ -98,7 +98,7 @@ impl Error {
             Self::TooMany { .. } => "TOO_MANY",
             Self::Store(error) if error.is_transient() => "STORE_UNAVAILABLE",
             Self::Store(_) => "STORE_ERROR",
-            Self::ColdFile { .. } => "COLD_FILE",
+            Self::CacheFile { .. } => "CACHE_FILE",
             Self::Closed => "REGISTRY_CLOSED",
         }
     }

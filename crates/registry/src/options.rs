@@ -10,7 +10,7 @@ pub struct RegistryOptions {
     pub namespace: String,
     /// How long discovery keeps instances that are missing after the store was restored or wiped.
     /// Default: 5 minutes. While the store is unreachable, the last known instances are kept
-    /// without a limit. See [`with_retention`](Self::with_retention).
+    /// without a limit.
     pub keep_last: Duration,
     /// How long [`Discovery::instances`](crate::Discovery::instances) waits for the first read of a
     /// service. Default: 30 seconds.
@@ -18,7 +18,7 @@ pub struct RegistryOptions {
     /// The file in which the last known instances are cached, for a start while the store is
     /// unreachable. Each process needs a file of its own. Default: `None`, no cache. See
     /// [`with_cache_file`](Self::with_cache_file).
-    pub cold_file: Option<PathBuf>,
+    pub cache_file: Option<PathBuf>,
 }
 
 impl Default for RegistryOptions {
@@ -27,24 +27,16 @@ impl Default for RegistryOptions {
             namespace: "default".to_owned(),
             keep_last: Duration::from_secs(300),
             start_wait: Duration::from_secs(30),
-            cold_file: None,
+            cache_file: None,
         }
     }
 }
 
 impl RegistryOptions {
-    /// Sets how long discovery keeps instances that are missing after the store was restored or
-    /// wiped.
-    #[must_use]
-    pub fn with_retention(mut self, retention: Duration) -> Self {
-        self.keep_last = retention;
-        self
-    }
-
     /// Sets the file in which the last known instances are cached.
     #[must_use]
     pub fn with_cache_file(mut self, file: impl Into<Option<PathBuf>>) -> Self {
-        self.cold_file = file.into();
+        self.cache_file = file.into();
         self
     }
 }

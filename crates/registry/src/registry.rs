@@ -69,7 +69,7 @@ impl Registry {
     pub fn new(kv: Arc<dyn Kv>, options: RegistryOptions) -> Result<Self> {
         check_name("namespace", &options.namespace)?;
         let disk_cache = options
-            .cold_file
+            .cache_file
             .as_deref()
             .map(DiskCache::open)
             .transpose()?;

@@ -36,13 +36,12 @@ use crate::{
 
 /// Top-level keys that make a document invalid, because a process needs them before it connects to
 /// the store. Do not add keys: stored documents can have them for other programs.
-const START_SETTINGS: [&str; 9] = [
+const START_SETTINGS: [&str; 8] = [
     "services",
     "insecure",
     "registry",
     "endpoints",
     "namespace",
-    "cold-file",
     "config-keys",
     "log-format",
     "member",

@@ -12,9 +12,6 @@ use crate::{AuthSource, StartError};
 /// impractical.
 pub const CONFIG_KEY_VARIABLE: &str = "CATENA_CONFIG_KEY";
 
-/// Old names that still work as flags, variables and keys of the file, each with the current name.
-pub(super) const OLD_NAMES: [(&str, &str); 1] = [("cold-file", "cache-file")];
-
 pub(super) const LABELS: &str = "labels";
 
 /// The shortest TTL that every store supports.

@@ -112,7 +112,7 @@ fn unknown_variables_give_a_warning() {
         ("CATENA_AUTH_FILE", "secret"),
         ("CATENA_ENDPOINT", "a:1"),
         ("CATENA_CONFIG__RATE", "3"),
-        ("CATENA_COLD_FILE", "cache"),
+        ("CATENA_CACHE_FILE", "cache"),
         ("PATH", "/bin"),
     ];
     let settings = read(&[], &variables).unwrap();

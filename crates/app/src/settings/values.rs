@@ -11,7 +11,7 @@ use toml::{
 
 use super::{
     Key,
-    keys::{CONFIG_KEY_VARIABLE, LABELS, OLD_NAMES},
+    keys::{CONFIG_KEY_VARIABLE, LABELS},
     settings::CONFIG_TABLE,
 };
 
@@ -85,10 +85,8 @@ impl Setting {
             default => format!("{} [default: {default}]", self.key.help),
         };
 
-        let old_names = OLD_NAMES.iter().filter(|(_, name)| *name == self.name);
         let argument = Arg::new(self.flag())
             .long(self.flag())
-            .aliases(old_names.map(|(old, _)| *old))
             .action(ArgAction::Append)
             .value_name(self.key.value)
             .help(help)
@@ -302,13 +300,11 @@ impl Values {
         &self.warnings
     }
 
-    /// The setting whose current or old name matches.
+    /// The setting whose name matches.
     fn find_mut(&mut self, matches: impl Fn(&str) -> bool) -> Option<&mut Setting> {
-        let renamed = OLD_NAMES.iter().find(|(old, _)| matches(old));
-        self.settings.iter_mut().find(|setting| match renamed {
-            Some((_, name)) => setting.name == *name,
-            None => matches(&setting.name),
-        })
+        self.settings
+            .iter_mut()
+            .find(|setting| matches(&setting.name))
     }
 }
 

@@ -84,7 +84,7 @@ impl Service {
 impl DiskCache {
     /// Locks the file for this process and reads it. A missing or unreadable file counts as empty.
     pub(crate) fn open(path: &Path) -> Result<Self> {
-        let error = |reason: String| Error::ColdFile {
+        let error = |reason: String| Error::CacheFile {
             path: path.display().to_string(),
             reason,
         };
@@ -297,7 +297,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("cold.json");
         let _held = DiskCache::open(&path).unwrap();
-        assert_eq!(DiskCache::open(&path).unwrap_err().reason(), "COLD_FILE");
+        assert_eq!(DiskCache::open(&path).unwrap_err().reason(), "CACHE_FILE");
     }
 
     #[test]

@@ -251,7 +251,7 @@ async fn registration_starts_without_the_store(fixture: &Fixture) -> Result<()> 
 async fn start_without_the_store_uses_the_cache_file(fixture: &Fixture) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let options = RegistryOptions {
-        cold_file: Some(dir.path().join("known.json")),
+        cache_file: Some(dir.path().join("known.json")),
         ..fixture.options()
     };
 
@@ -293,7 +293,7 @@ async fn start_without_the_store_uses_the_cache_file(fixture: &Fixture) -> Resul
 async fn cache_file_is_ignored_if_the_store_answers(fixture: &Fixture) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let options = RegistryOptions {
-        cold_file: Some(dir.path().join("known.json")),
+        cache_file: Some(dir.path().join("known.json")),
         ..fixture.options()
     };
     let key = format!("/services/{}/1", fixture.service);

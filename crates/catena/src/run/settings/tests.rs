@@ -203,8 +203,6 @@ fn other_spellings_are_the_same_value() {
         ("--insecure --insecure=false", "", ("", ""), "insecure", "false"),
         ("", "log-level = 'WARNING'", ("", ""), "log-level", "warn"),
         ("", "gateway.body-bytes-max = '1_048_576'", ("", ""), "gateway.body-bytes-max", "1048576"),
-        ("", "cold-file = 'a'", ("", ""), "cache-file", "a"),
-        ("--cold-file=a", "", ("", ""), "cache-file", "a"),
         ("--insecure --user-listen=:1", "", ("", ""), "user.listen", "0.0.0.0:1"),
         ("--user-listen=::1:1", "", ("", ""), "user.listen", "[::1]:1"),
         ("", "", ("CATENA_USER_DATABASE", "sqlite:users.db\r"), "user.database", "sqlite:users.db"),
