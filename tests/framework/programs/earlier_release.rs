@@ -1,4 +1,4 @@
-//! Earlier releases of Catena, built from the history of the repository.
+//! The previous release of Catena, built from the history of the repository.
 
 use std::{
     path::PathBuf,
@@ -14,28 +14,23 @@ const PREVIOUS: &str = "710f4322";
 
 /// Builds the release before this one, and returns its program.
 pub fn previous_release() -> Result<PathBuf> {
-    earlier_release(PREVIOUS)
+    build("catena")
 }
 
 /// Builds only `catena-store` of that release, which takes much less time.
 pub fn previous_store() -> Result<PathBuf> {
-    build(PREVIOUS, "catena-store")
+    build("catena-store")
 }
 
-/// Builds a commit, and returns its program.
-pub fn earlier_release(commit: &str) -> Result<PathBuf> {
-    build(commit, "catena")
-}
-
-fn build(commit: &str, program: &str) -> Result<PathBuf> {
+fn build(program: &str) -> Result<PathBuf> {
     // Concurrent tests would build in the same directory.
     static BUILDING: Mutex<()> = Mutex::new(());
     let _building = BUILDING.lock();
 
     let built = Command::new(root().join("tests/upgrade/build-release"))
-        .args([commit, program])
+        .args([PREVIOUS, program])
         .stderr(Stdio::inherit())
         .output()?;
-    ensure!(built.status.success(), "cannot build {commit}");
+    ensure!(built.status.success(), "cannot build {PREVIOUS}");
     Ok(String::from_utf8(built.stdout)?.trim_end().into())
 }

@@ -48,7 +48,7 @@ mod tool;
 pub use cargo::cargo;
 pub use conda::{KUBERNETES_VERSION, helm, kubernetes, oauth2_proxy, seaweedfs, traefik};
 pub use database::{DatabaseKind, DatabaseServer};
-pub use earlier_release::{earlier_release, previous_release, previous_store};
+pub use earlier_release::{previous_release, previous_store};
 pub use envoy::envoy;
 pub use etcd::{Programs, Release};
 pub use faketime::faketime_library;

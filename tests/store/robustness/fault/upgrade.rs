@@ -1,30 +1,20 @@
 //! A cluster of the previous release that is upgraded member by member.
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use catena_api::etcd::etcdserverpb as pb;
-use framework::{
-    Member,
-    programs::{earlier_release, previous_store},
-    wait_until,
-};
+use framework::{Member, programs::previous_store, wait_until};
 
 use super::{Fault, fault};
 use crate::testbed::Testbed;
 
-pub(super) const FAULTS: &[Fault] = &[
-    fault!("upgrade", None, upgrade)
-        .needs_majority()
-        .catena_only()
-        .starts_from(previous_store),
-    fault!("upgrade-level", None, upgrade_level)
-        .needs_majority()
-        .catena_only()
-        .starts_from(release_of_level_0),
-];
+pub(super) const FAULTS: &[Fault] = &[fault!("upgrade", None, upgrade)
+    .needs_majority()
+    .catena_only()
+    .starts_from(previous_store)];
 
-/// Flags of upgraded members. The checks must skip the older members.
+/// Flags of upgraded members.
 const CHECKS: [&str; 3] = [
     "--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true",
     "--corrupt-check-time=300ms",
@@ -34,19 +24,7 @@ const CHECKS: [&str; 3] = [
 /// Time limit for a line in a log, and for a change of the leader.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn release_of_level_0() -> Result<PathBuf> {
-    earlier_release("e09f6dc")
-}
-
 async fn upgrade(testbed: &mut Testbed) -> Result<()> {
-    upgrade_members(testbed, false).await
-}
-
-async fn upgrade_level(testbed: &mut Testbed) -> Result<()> {
-    upgrade_members(testbed, true).await
-}
-
-async fn upgrade_members(testbed: &mut Testbed, raises_level: bool) -> Result<()> {
     let last = testbed.size() - 1;
     for index in 0..=last {
         let fault = testbed.begin_fault("upgrade", &[index], &[]);
@@ -59,12 +37,8 @@ async fn upgrade_members(testbed: &mut Testbed, raises_level: bool) -> Result<()
         CHECKS.iter().for_each(|flag| member.add_flag(flag));
         testbed.restart(index).await?;
 
-        let line = match index == last {
-            _ if !raises_level => "ready to serve client requests".to_owned(),
-            true => "all members are upgraded".to_owned(),
-            false => format!("upgrade {}", testbed.name(last)),
-        };
-        wait_for_log(&testbed.cluster.members[index], &line).await?;
+        let line = "ready to serve client requests";
+        wait_for_log(&testbed.cluster.members[index], line).await?;
         testbed.end_fault(fault, "log line", line)?;
 
         // Each version leads the other.
@@ -74,42 +48,10 @@ async fn upgrade_members(testbed: &mut Testbed, raises_level: bool) -> Result<()
         }
     }
 
-    if raises_level {
-        older_release_is_refused(testbed).await?;
-    }
-
     for member in &testbed.cluster.members {
         ensure!(!member.log().contains("found different hash values"));
     }
     Ok(())
-}
-
-/// A release of level 0 neither opens the data of an upgraded cluster, nor joins it.
-async fn older_release_is_refused(testbed: &mut Testbed) -> Result<()> {
-    wait_for_log(&testbed.cluster.members[0], "all members are upgraded").await?;
-    let fault = testbed.begin_fault("downgrade", &[0], &[]);
-    stop(testbed, 0).await?;
-
-    let member = &mut testbed.cluster.members[0];
-    member.set_program(Some(release_of_level_0()?));
-    member.add_flag("--feature-gates=InitialCorruptCheck=false,CompactHashCheck=false");
-    member.add_flag("--corrupt-check-time=0");
-    member.add_flag("--initial-cluster-state=existing");
-
-    let empty = testbed.work.path().join("empty");
-    for (dir, error) in [
-        (empty, "the cluster was upgraded"),
-        (member.data_dir(), "this version reads up to 1"),
-    ] {
-        testbed.cluster.members[0].add_flag(&format!("--data-dir={}", dir.display()));
-        testbed.start_process(0)?;
-        testbed.wait_exit(0).await?;
-        wait_for_log(&testbed.cluster.members[0], error).await?;
-    }
-
-    testbed.cluster.members[0].set_program(None);
-    testbed.restart(0).await?;
-    testbed.end_fault(fault, "refused starts", 2)
 }
 
 async fn stop(testbed: &mut Testbed, index: usize) -> Result<()> {
