@@ -20,7 +20,7 @@ pub async fn search(kv: &dyn Kv, query: &Query) -> Result<SearchResult> {
     let answer = kv.call_extension(SEARCH_METHOD, Retry::Always, to_json(query).into());
     let answer = answer.await.map_err(|error| match error.code() {
         Code::Unimplemented => {
-            let text = "the member that has answered is an etcd, or runs Catena 0.4.0 or older";
+            let text = "this needs Catena's store; the member that has answered is an etcd";
             Status::unimplemented(text).into()
         }
         _ => error,

@@ -130,8 +130,7 @@ impl ClientList {
         let answer = kv.call_extension(METHOD, Retry::Always, Vec::new().into());
         let answer = answer.await.map_err(|error| match error.code() {
             Code::Unimplemented => {
-                let text = "this needs Catena's store, 0.7.0 or later; the member that has answered \
-                            is an etcd, or runs an older release";
+                let text = "this needs Catena's store; the member that has answered is an etcd";
                 Status::unimplemented(text).into()
             }
             _ => error,

@@ -135,7 +135,6 @@ impl Applicant<'_> {
                     .await
                     .ok()
             }
-            Err(NoAnswer::OldRelease(_)) if self.is_empty => self.added_place().await.map(Ok),
             Ok(_) | Err(_) => None,
         }
     }
@@ -151,22 +150,5 @@ impl Applicant<'_> {
             .ok()?;
         let listed = cluster.members.iter().find(|member| member.id == owner);
         Some(listed.is_some() && listed != cluster.member_at(own))
-    }
-
-    /// A leader of 0.4.0 grants no places, but a member that was just added can join without one.
-    async fn added_place(&self) -> Option<Place> {
-        let own = &self.request.peer_urls;
-        let cluster = transport::discover(&self.situation.others, own, self.tls, DISCOVER_TIMEOUT)
-            .await
-            .ok()?;
-        let added = cluster
-            .member_at(own)
-            .filter(|member| member.name.is_empty())?;
-        cluster.check_new(added.id).ok()?;
-        Some(Place {
-            cluster_id: cluster.cluster_id,
-            member_id: added.id,
-            is_replacement: false,
-        })
     }
 }

@@ -99,10 +99,10 @@ impl<C: TypeConfig> OpenraftAdapter<C> {
         self.metrics(|metrics| metrics.local_committed)
     }
 
-    fn write_error(&self, error: ClientWriteError<C>, term: u64) -> WriteOutcome {
+    fn write_error(error: ClientWriteError<C>) -> WriteOutcome {
         match error {
             ClientWriteError::ForwardToLeader(to) => not_leader(&to),
-            ClientWriteError::LogEntryDiscarded(_) => WriteOutcome::LeaderChanged { term },
+            ClientWriteError::LogEntryDiscarded(_) => WriteOutcome::LeaderChanged,
             ClientWriteError::ChangeMembershipError(_)
             | ClientWriteError::PreconditionFailed(_) => WriteOutcome::NotNow,
         }
@@ -202,21 +202,18 @@ fn one_based<'a>(log_id: impl Into<Option<&'a LogId>>) -> u64 {
 }
 
 impl<C: TypeConfig> Consensus for OpenraftAdapter<C> {
-    fn write(&self, commands: EncodedBatch, fence: Option<u64>) -> BoxFuture<'_, WriteOutcome> {
+    fn write(&self, commands: EncodedBatch, fence: u64) -> BoxFuture<'_, WriteOutcome> {
         Box::pin(async move {
-            let term = self.metrics(|metrics| metrics.current_term);
             let (responder, applied) = C::responder();
-            let mut write = self.raft.write(commands).responder(responder);
-            if let Some(term) = fence {
-                write = write.with_leader(CommittedLeaderId::new(term));
-            }
+            let write = self.raft.write(commands).responder(responder);
+            let write = write.with_leader(CommittedLeaderId::new(fence));
             if write.await.is_err() {
                 return WriteOutcome::Stopped;
             }
 
             match applied.await {
                 Ok(Ok(_)) => WriteOutcome::Applied,
-                Ok(Err(error)) => self.write_error(error, term),
+                Ok(Err(error)) => Self::write_error(error),
                 Err(_) => WriteOutcome::Stopped,
             }
         })

@@ -24,12 +24,8 @@ pub(crate) enum WriteOutcome {
     /// Not appended: this member leads but cannot write at the moment, as during a leadership
     /// transfer.
     NotNow,
-    /// Appended in this term or a later one, and not committed when the leader changed. The outcome
-    /// is unknown.
-    LeaderChanged {
-        /// The lowest term in which it can have been appended.
-        term: u64,
-    },
+    /// Appended, and not committed when the leader changed. The outcome is unknown.
+    LeaderChanged,
     /// Consensus has stopped. The outcome is unknown.
     Stopped,
 }
@@ -77,9 +73,9 @@ pub(crate) struct Configuration {
 /// virtual time. This trait hides the parameter from the rest of the crate. Its boxed futures are
 /// created once for each batch, so their cost does not matter.
 pub(crate) trait Consensus: Send + Sync + 'static {
-    /// Appends a batch and waits until it is applied on this member. With `fence` it is appended
-    /// only if this member leads that term.
-    fn write(&self, commands: EncodedBatch, fence: Option<u64>) -> BoxFuture<'_, WriteOutcome>;
+    /// Appends a batch and waits until it is applied on this member. It is appended only if this
+    /// member leads the term `fence`.
+    fn write(&self, commands: EncodedBatch, fence: u64) -> BoxFuture<'_, WriteOutcome>;
 
     /// Returns the read index if these votes are enough to confirm this leader: each is the vote
     /// that the member had after the read began. If the members that voted for this leader are a

@@ -115,11 +115,9 @@ async fn heartbeat<C: TypeConfig>(
     body: Bytes,
 ) -> Result<AppendResponse, NetError> {
     let applier = &adapter.applier;
-    let request = append_request::<C>(&applier.history, &applier.leader_contact, from, body).await;
+    let request = append_request::<C>(&applier.history, &applier.leader_contact, from, body);
     let request = request.map_err(|error| refused(&error))?;
-    check_heartbeat(applier, &request)
-        .await
-        .map_err(|error| refused(&error))?;
+    check_heartbeat(applier, &request).await;
 
     let vote = request.vote;
     let (prev, last) = (request.prev_log_id, last_log_id(&request));
@@ -157,7 +155,7 @@ fn last_log_id<C: TypeConfig>(request: &AppendEntriesRequest<C>) -> Option<crate
 }
 
 /// Decodes and checks an append request, and records the contact with the leader.
-async fn append_request<C: TypeConfig>(
+fn append_request<C: TypeConfig>(
     history: &HistoryGuard,
     leader_contact: &LeaderContact,
     from: u64,
@@ -172,7 +170,7 @@ async fn append_request<C: TypeConfig>(
         last_log_id(&request),
         request.leader_commit,
     ];
-    check_leader(history, request.vote, &named).await?;
+    check_leader(history, request.vote, &named)?;
     leader_contact.record();
     Ok(request)
 }
@@ -200,7 +198,7 @@ pub(crate) async fn receive_entries<C: TypeConfig>(
                 return None;
             };
 
-            match append_request::<C>(&history, &leader_contact, from, frame).await {
+            match append_request::<C>(&history, &leader_contact, from, frame) {
                 Ok(request) => Some((request, (rx, leader_contact, history))),
                 Err(error) => {
                     tracing::warn!(
@@ -287,7 +285,7 @@ async fn receive<C: TypeConfig>(
         loader = returned;
         pushed.map_err(|error| error.to_string())?;
         if let (None, Some(meta)) = (&head, loader.meta()) {
-            let checked = check_head(adapter, from, meta).await;
+            let checked = check_head(adapter, from, meta);
             head = Some(checked.map_err(|error| format!("snapshot {error}"))?);
         }
         send(&duplex, &SnapshotResponse::Received).await?;
@@ -357,7 +355,7 @@ async fn send(duplex: &Duplex, answer: &SnapshotResponse) -> Result<(), String> 
 }
 
 /// Decodes the head of a snapshot and checks everything on which openraft would panic.
-async fn check_head<C: TypeConfig>(
+fn check_head<C: TypeConfig>(
     adapter: &OpenraftAdapter<C>,
     from: u64,
     head: &[u8],
@@ -375,7 +373,7 @@ async fn check_head<C: TypeConfig>(
         return Err(DecodeError::Invalid("has a higher term than its sender"));
     }
 
-    check_leader(&adapter.applier.history, vote, &[Some(last)]).await?;
+    check_leader(&adapter.applier.history, vote, &[Some(last)])?;
     let committed = adapter.committed();
     if committed.is_some_and(|committed| last > committed && last.index <= committed.index) {
         return Err(DecodeError::Invalid("contradicts committed entries"));

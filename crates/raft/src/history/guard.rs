@@ -33,8 +33,6 @@ pub(crate) enum Acknowledged {
 pub(crate) enum PeerKind {
     SameHistory,
     OtherHistory,
-    /// 0.5.0 sends no reports.
-    OldRelease,
 }
 
 /// Whether a message of a leader may be passed to openraft.

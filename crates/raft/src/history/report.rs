@@ -226,17 +226,7 @@ async fn read_response(
     is_stranger: bool,
     response: Result<Bytes, NetError>,
 ) -> Result<(), NetError> {
-    let body = match response {
-        Err(NetError::Refused(text)) if method::is_unknown_method_refusal(&text) => {
-            shared
-                .applier
-                .history
-                .set_peer_kind(from, PeerKind::OldRelease);
-            return Ok(());
-        }
-        response => response?,
-    };
-
+    let body = response?;
     let report =
         wire::decode_message(&body).map_err(|error| NetError::Lost(format!("answer {error}")))?;
     if !is_stranger {

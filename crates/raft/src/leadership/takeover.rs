@@ -24,8 +24,8 @@
 //! All followers notice a failure at the same moment. To avoid a split vote, each waits for a random
 //! time, and backs only one candidate at a time.
 //!
-//! No guarantee depends on a takeover, which only decides when an election begins. If it fails, as
-//! with voters of 0.4.0, openraft's timer starts the election after 1.5 to 2 election timeouts.
+//! No guarantee depends on a takeover, which only decides when an election begins. If it fails,
+//! openraft's timer starts the election after 1.5 to 2 election timeouts.
 
 use std::{
     sync::{

@@ -191,8 +191,7 @@ pub(super) async fn confirm_connected(shared: &Shared, view: &mut ClusterView, r
     });
 
     for (id, answer) in join_all(calls).await {
-        // An older member may refuse the method.
-        if !matches!(answer, Ok(_) | Err(NetError::Refused(_))) {
+        if answer.is_err() {
             view.connected.remove(&id);
         }
     }

@@ -109,7 +109,7 @@ fn list(holdouts: &[Holdout]) -> String {
 }
 
 /// The response to [`method::LEVEL`]. The request is the level that the caller knows.
-#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 struct LevelResponse {
     supported: u32,
     cluster: u32,
@@ -173,13 +173,8 @@ async fn exchange(shared: &Shared) -> Vec<(Member, Option<LevelResponse>)> {
 async fn ask(shared: &Shared, id: u64) -> Option<LevelResponse> {
     let request = wire::encode_message(&shared.level.get());
     let limit = 2 * shared.settings.election;
-    match shared.network.call(id, method::LEVEL, request, limit).await {
-        Ok(answer) => wire::decode_message(&answer).ok(),
-        Err(NetError::Refused(text)) if method::is_unknown_method_refusal(&text) => {
-            Some(LevelResponse::default())
-        }
-        Err(_) => None,
-    }
+    let answer = shared.network.call(id, method::LEVEL, request, limit).await;
+    wire::decode_message(&answer.ok()?).ok()
 }
 
 fn response(shared: &Shared) -> LevelResponse {

@@ -40,9 +40,8 @@ impl Service for PeerService {
                     report::wait_for_first_round(&self.shared).await;
                     self.shared.consensus.answer(from, method, body).await
                 }
-                method::PROPOSE | method::PROPOSE_IN_TERM => {
-                    let is_fenced = method == method::PROPOSE_IN_TERM;
-                    let answer = proposals::forwarded(&self.shared, from, is_fenced, body).await;
+                method::PROPOSE => {
+                    let answer = proposals::forwarded(&self.shared, from, body).await;
                     Ok(wire::encode_message(&answer))
                 }
                 method::READ_INDEX => {

@@ -56,8 +56,6 @@ struct Batcher {
     in_flight: FuturesUnordered<BoxFuture<'static, BatchResult>>,
     /// Each yields its proposals if they turn out not to be applied.
     in_doubt: FuturesUnordered<BoxFuture<'static, Option<Vec<Proposal>>>>,
-    /// The last term whose leader did not know fences.
-    unfenced_term: Option<u64>,
     /// No batch is sent before this time.
     pause_until: Option<Duration>,
     /// When the last batch was sent.
@@ -75,7 +73,6 @@ pub(crate) async fn run(shared: Arc<Shared>, queue: ProposalReceiver) {
         waiting: VecDeque::new(),
         in_flight: FuturesUnordered::new(),
         in_doubt: FuturesUnordered::new(),
-        unfenced_term: None,
         pause_until: None,
         last_sent: Duration::ZERO,
         batch_delay: BatchDelay::default(),
@@ -143,7 +140,6 @@ impl Batcher {
         Some(Destination {
             leader,
             term: known.term,
-            is_fenced: self.unfenced_term != Some(known.term),
         })
     }
 
@@ -240,10 +236,6 @@ impl Batcher {
             }
             BatchResult::NotAppended(proposals) => {
                 self.pause_until = Some(self.shared.now() + RETRY_PAUSE);
-                self.requeue(proposals);
-            }
-            BatchResult::FenceUnknown { term, proposals } => {
-                self.unfenced_term = Some(term);
                 self.requeue(proposals);
             }
             BatchResult::InDoubt(sent) => {

@@ -29,9 +29,8 @@ const LOCAL_APPLY_MAX: Duration = Duration::from_millis(5);
 #[derive(Clone, Copy)]
 pub(super) struct Destination {
     pub(super) leader: u64,
+    /// The batch may be appended only in this term.
     pub(super) term: u64,
-    /// Whether the batch may be appended only in `term`.
-    pub(super) is_fenced: bool,
 }
 
 /// How the attempt to send a batch ended.
@@ -40,8 +39,6 @@ pub(super) enum BatchResult {
     Answered(usize),
     /// Certainly not appended: the proposals return to the queue.
     NotAppended(Vec<Proposal>),
-    /// Not appended, because the leader of `term` runs 0.4.0.
-    FenceUnknown { term: u64, proposals: Vec<Proposal> },
     /// The batch may still be applied.
     InDoubt(SentBatch),
 }
@@ -52,10 +49,7 @@ pub(super) struct SentBatch {
     outcomes: oneshot::Receiver<Vec<Outcome>>,
     proposals: Vec<Proposal>,
     /// The only term in which the batch can be appended.
-    fence: Option<u64>,
-    /// For a batch without a fence whose leader was deposed before the commit: the term in which
-    /// the batch was appended, or an earlier one.
-    appended_since_term: Option<u64>,
+    fence: u64,
     /// Set if the leader changed while the batch was forwarded: the call to the former leader,
     /// which may still answer that it has not appended the batch.
     open_call: Option<BoxFuture<'static, Result<Bytes, NetError>>>,
@@ -97,8 +91,7 @@ pub(super) async fn send(
         id,
         outcomes,
         proposals,
-        fence: to.is_fenced.then_some(to.term),
-        appended_since_term: None,
+        fence: to.term,
         open_call: None,
     };
 
@@ -128,7 +121,7 @@ async fn append(
             Err(_) => BatchResult::InDoubt(sent),
         },
         Some(WriteOutcome::NotLeader(_) | WriteOutcome::NotNow) => not_appended(shared, sent),
-        Some(WriteOutcome::LeaderChanged { .. }) | None => BatchResult::InDoubt(sent),
+        Some(WriteOutcome::LeaderChanged) | None => BatchResult::InDoubt(sent),
         Some(WriteOutcome::Stopped) => refuse_all(sent.proposals, ProposeError::Stopped),
     }
 }
@@ -137,19 +130,15 @@ async fn append(
 async fn forward(
     shared: &Shared,
     mut sent: SentBatch,
-    Destination { leader, term, .. }: Destination,
+    Destination { leader, term }: Destination,
     commands: EncodedBatch,
     left: Duration,
 ) -> BatchResult {
     let left_millis = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
     let body = wire::propose(sent.fence, left_millis, &commands);
-    let method = match sent.fence {
-        Some(_) => method::PROPOSE_IN_TERM,
-        None => method::PROPOSE,
-    };
 
     let network = shared.network.clone();
-    let mut call = Box::pin(async move { network.call(leader, method, body, left).await });
+    let mut call = Box::pin(async move { network.call(leader, method::PROPOSE, body, left).await });
     let answer: Result<Bytes, NetError> = tokio::select! {
         biased;
         // This member may apply the entry before the leader's answer arrives.
@@ -162,14 +151,8 @@ async fn forward(
         }
     };
 
-    match &answer {
-        Err(NetError::Refused(text)) if method::is_unknown_method_refusal(text) => {
-            shared.applier.pending.forget(sent.id);
-            let proposals = sent.proposals;
-            return BatchResult::FenceUnknown { term, proposals };
-        }
-        Err(NetError::Unreachable(_)) => shared.applier.leader_contact.record_break(),
-        Ok(_) | Err(_) => {}
+    if let Err(NetError::Unreachable(_)) = &answer {
+        shared.applier.leader_contact.record_break();
     }
 
     match propose_response(answer) {
@@ -183,12 +166,10 @@ async fn forward(
                 None => BatchResult::InDoubt(sent),
             }
         }
-        ProposeResponse::Unknown => BatchResult::InDoubt(sent),
-        ProposeResponse::NotLeader(_) | ProposeResponse::NotNow => not_appended(shared, sent),
-        ProposeResponse::LeaderChanged { term } => {
-            sent.appended_since_term = Some(term);
+        ProposeResponse::Unknown | ProposeResponse::LeaderChanged { .. } => {
             BatchResult::InDoubt(sent)
         }
+        ProposeResponse::NotLeader(_) | ProposeResponse::NotNow => not_appended(shared, sent),
         ProposeResponse::TooMany => refuse_forwarded(shared, sent, ProposeError::TooManyRequests),
         ProposeResponse::Malformed => refuse_forwarded(shared, sent, ProposeError::NotCapable),
     }
@@ -222,10 +203,12 @@ fn refuse_forwarded(shared: &Shared, sent: SentBatch, error: ProposeError) -> Ba
 }
 
 /// Completes when this member has applied an entry of a later term than `term`.
-async fn later_term_applied(shared: &Shared, term: Option<u64>) {
+async fn later_term_applied(shared: &Shared, term: u64) {
     let mut applied_term = shared.applier.applied_term();
-    if let Some(term) = term
-        && (applied_term.wait_for(|applied| *applied > term).await).is_ok()
+    if applied_term
+        .wait_for(|applied| *applied > term)
+        .await
+        .is_ok()
     {
         return;
     }
@@ -252,10 +235,11 @@ pub(super) async fn resolve_in_doubt(
             Err(_) => Some(|_, _| ProposeError::Stopped),
         },
         () = refusal(sent.open_call.take()) => None,
-        () = later_term_applied(&shared, sent.fence.or(sent.appended_since_term)) => {
-            match sent.fence.is_some() && !pending.may_be_skipped(sent.id) {
-                true => None,
-                false => Some(|_, _| ProposeError::TimeoutLeaderFailure),
+        () = later_term_applied(&shared, sent.fence) => {
+            if pending.may_be_skipped(sent.id) {
+                Some(|_, _| ProposeError::TimeoutLeaderFailure)
+            } else {
+                None
             }
         }
         () = shared.runtime.clock.sleep(left) => Some(timeout_error::outcome_unknown),

@@ -33,7 +33,7 @@ pub(crate) async fn propose_as_leader(
     let (id, mut outcomes) = shared.applier.pending.register();
     let write = shared
         .consensus
-        .write(batch::encode(id, commands.iter()), Some(term));
+        .write(batch::encode(id, commands.iter()), term);
     let limit = shared.settings.total_request_timeout;
     let written = timeout(shared.runtime.clock.as_ref(), limit, write).await;
 
@@ -41,7 +41,7 @@ pub(crate) async fn propose_as_leader(
     match written {
         Some(WriteOutcome::Applied) => outcomes.try_recv().map_err(|_| ProposeError::Stopped),
         Some(WriteOutcome::NotLeader(_) | WriteOutcome::NotNow) => Err(ProposeError::NotLeader),
-        Some(WriteOutcome::LeaderChanged { .. }) => Err(ProposeError::TimeoutLeaderFailure),
+        Some(WriteOutcome::LeaderChanged) => Err(ProposeError::TimeoutLeaderFailure),
         Some(WriteOutcome::Stopped) => Err(ProposeError::Stopped),
         None => Err(ProposeError::Timeout),
     }
@@ -49,13 +49,8 @@ pub(crate) async fn propose_as_leader(
 
 /// Appends a batch that member `from` has forwarded. If this member is not the leader, the batch is
 /// not forwarded again.
-pub(crate) async fn forwarded(
-    shared: &Shared,
-    from: u64,
-    is_fenced: bool,
-    body: Bytes,
-) -> ProposeResponse {
-    let Ok((fence, left_millis, commands)) = wire::decode_propose(is_fenced, body) else {
+pub(crate) async fn forwarded(shared: &Shared, from: u64, body: Bytes) -> ProposeResponse {
+    let Ok((fence, left_millis, commands)) = wire::decode_propose(body) else {
         return ProposeResponse::Malformed;
     };
     if !is_acceptable(&commands) {
@@ -77,7 +72,7 @@ pub(crate) async fn forwarded(
         }
         Some(WriteOutcome::NotLeader(leader)) => ProposeResponse::NotLeader(leader),
         Some(WriteOutcome::NotNow) => ProposeResponse::NotNow,
-        Some(WriteOutcome::LeaderChanged { term }) => ProposeResponse::LeaderChanged { term },
+        Some(WriteOutcome::LeaderChanged) => ProposeResponse::LeaderChanged { term: fence },
         Some(WriteOutcome::Stopped) | None => ProposeResponse::Unknown,
     }
 }

@@ -29,8 +29,8 @@
 //! in a log never fall. So if the proposer applies an entry of a later term and has not met its batch,
 //! the batch can never be applied, and is sent again. Every new leader commits such an entry at once.
 //!
-//! There are two exceptions, in which the client gets an error instead. A snapshot may have replaced
-//! the entry with the batch. And a leader of 0.4.0 knows no fences, so it gets batches without one.
+//! There is one exception: a snapshot may have replaced the entry with the batch. The client then gets
+//! an error instead.
 //!
 //! [`propose_as_leader`] takes the fence from its caller. It bypasses the queue, and never resends.
 

@@ -177,8 +177,6 @@ impl PeerConnection {
                     shared.observer.peer_answered(*to, took);
                 }
             }
-            // An older release has answered. Monitoring takes rising failures for a member that is down.
-            Err(NetError::Refused(text)) if method::is_unknown_method_refusal(text) => {}
             Err(_) => shared.observer.peer_failed(*to),
         }
         answer

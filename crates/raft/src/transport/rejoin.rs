@@ -16,7 +16,7 @@ use catena_api::peer::{
 };
 use catena_tls::{PeerNames, TlsContext, socket_server_name};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tonic::{Code, Request, Response, Status, service::Routes, transport::Uri};
+use tonic::{Request, Response, Status, service::Routes, transport::Uri};
 
 use super::{dial::dial, level, network::TransportShared, server::HANDSHAKE_BYTES_MAX};
 use crate::{Node, Place, PlaceError, PlaceRequest, founding::Standing, history::Side, wire};
@@ -29,16 +29,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default)]
 pub struct PeerCertificate(pub Option<Arc<PeerNames>>);
 
-/// Why a member has not answered.
+/// Why a member has not answered: its URL and the error.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoAnswer {
-    /// The member at this URL lacks these calls.
-    #[error("{0} runs a release without --auto-heal")]
-    OldRelease(String),
-    /// The URL and the error.
-    #[error("{0}")]
-    Failed(String),
-}
+#[error("{0}")]
+pub struct NoAnswer(String);
 
 #[derive(Serialize, Deserialize)]
 enum Question {
@@ -76,10 +70,10 @@ async fn ask<T: DeserializeOwned>(
     question: &Question,
     limit: Duration,
 ) -> Result<T, NoAnswer> {
-    let failed = |cause: &str| NoAnswer::Failed(format!("{url}: {cause}"));
+    let failed = |cause: &str| NoAnswer(format!("{url}: {cause}"));
     let call = async {
         let channel = dial(url, tls, CONNECT_TIMEOUT, |endpoint| endpoint).await;
-        let channel = channel.map_err(|error| NoAnswer::Failed(error.to_string()))?;
+        let channel = channel.map_err(|error| NoAnswer(error.to_string()))?;
         let frame = Frame {
             method: 0,
             body: wire::encode_message(question),
@@ -90,9 +84,6 @@ async fn ask<T: DeserializeOwned>(
         {
             Ok(answer) => wire::decode_message(&answer.into_inner().body)
                 .map_err(|error| failed(&error.to_string())),
-            Err(status) if status.code() == Code::Unimplemented => {
-                Err(NoAnswer::OldRelease(url.to_owned()))
-            }
             Err(status) => Err(failed(status.message())),
         }
     };

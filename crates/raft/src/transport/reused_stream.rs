@@ -3,8 +3,6 @@
 //! A stream has at most one unanswered call, and is dropped if that call fails or is cancelled. So an
 //! answer never reaches a later call, which linearizable reads depend on.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
 use bytes::Bytes;
 use catena_api::peer::{Frame, peer_client::PeerClient};
 use parking_lot::Mutex;
@@ -26,8 +24,6 @@ const IDLE_MAX: usize = 4;
 #[derive(Default)]
 pub(super) struct ReusedStreams {
     idle: Mutex<Vec<(mpsc::Sender<Frame>, Streaming<Frame>)>>,
-    /// A peer of 0.3.0 ends such a stream without an answer.
-    are_refused: AtomicBool,
 }
 
 impl ReusedStreams {
@@ -43,12 +39,11 @@ impl ReusedStreams {
             frame.method,
             method::HEARTBEAT | method::READ_INDEX | method::GET_VOTE
         );
-        if !may_repeat || self.are_refused.load(Relaxed) {
+        if !may_repeat {
             return None;
         }
 
         let idle = self.idle.lock().pop();
-        let is_new = idle.is_none();
         let (requests, mut answers) = match idle {
             Some((requests, answers)) => {
                 requests.try_send(frame).ok()?;
@@ -69,10 +64,7 @@ impl ReusedStreams {
             }
         };
 
-        let Some(answer) = answers.message().await.ok()? else {
-            self.are_refused.fetch_or(is_new, Relaxed);
-            return None;
-        };
+        let answer = answers.message().await.ok()??;
 
         let mut idle = self.idle.lock();
         if idle.len() < IDLE_MAX {

@@ -32,13 +32,12 @@ pub enum Message {
     Batch,
     Vote,
     StoredMembership,
-    ProposeInTerm,
     TakeoverRequest,
 }
 
 impl Message {
     /// All kinds of messages.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 16] = [
         Self::VoteRequest,
         Self::VoteResponse,
         Self::TransferRequest,
@@ -54,7 +53,6 @@ impl Message {
         Self::Batch,
         Self::Vote,
         Self::StoredMembership,
-        Self::ProposeInTerm,
         Self::TakeoverRequest,
     ];
 
@@ -106,9 +104,8 @@ impl Message {
             Self::SnapshotResponse => {
                 wire::encode_message(&wire::decode_message::<SnapshotResponse>(&bytes)?)
             }
-            Self::Propose | Self::ProposeInTerm => {
-                let is_fenced = matches!(self, Self::ProposeInTerm);
-                let (fence, left_millis, commands) = wire::decode_propose(is_fenced, bytes)?;
+            Self::Propose => {
+                let (fence, left_millis, commands) = wire::decode_propose(bytes)?;
                 wire::propose(fence, left_millis, &commands)
             }
             Self::TakeoverRequest => {
@@ -235,7 +232,7 @@ pub fn examples() -> Vec<(Message, Bytes)> {
             Message::SnapshotResponse,
             wire::encode_message(&SnapshotResponse::Installed(vote.to_wire())),
         ),
-        (Message::Propose, wire::propose(None, 500, &commands)),
+        (Message::Propose, wire::propose(7, 500, &commands)),
         (
             Message::ProposeResponse,
             wire::encode_message(&ProposeResponse::LeaderChanged { term: 7 }),
@@ -262,10 +259,6 @@ pub fn examples() -> Vec<(Message, Bytes)> {
         (Message::Batch, commands.0.clone()),
         (Message::Vote, wire::encode(&vote)),
         (Message::StoredMembership, wire::encode(&stored)),
-        (
-            Message::ProposeInTerm,
-            wire::propose(Some(7), 500, &commands),
-        ),
         (
             Message::TakeoverRequest,
             wire::encode_message(&TakeoverRequest {

@@ -289,27 +289,18 @@ pub(crate) enum SnapshotResponse {
     Installed(WireVote),
 }
 
-/// Encodes a forwarded batch with the time until its deadline. A `fence` makes it a request of
-/// [`PROPOSE_IN_TERM`](super::method::PROPOSE_IN_TERM).
-pub(crate) fn propose(fence: Option<u64>, left_millis: u32, commands: &EncodedBatch) -> Bytes {
+/// Encodes a forwarded batch with its fence, and the time until its deadline.
+pub(crate) fn propose(fence: u64, left_millis: u32, commands: &EncodedBatch) -> Bytes {
     let mut out = BytesMut::with_capacity(8 + 4 + commands.0.len());
-    if let Some(term) = fence {
-        out.put_u64_le(term);
-    }
+    out.put_u64_le(fence);
     out.put_u32_le(left_millis);
     out.put_slice(&commands.0);
     out.freeze()
 }
 
 /// Decodes a forwarded batch into the arguments of [`propose`].
-pub(crate) fn decode_propose(
-    is_fenced: bool,
-    mut bytes: Bytes,
-) -> Result<(Option<u64>, u32, EncodedBatch), DecodeError> {
-    let fence = match is_fenced {
-        true => Some(take(&mut bytes, 8)?.get_u64_le()),
-        false => None,
-    };
+pub(crate) fn decode_propose(mut bytes: Bytes) -> Result<(u64, u32, EncodedBatch), DecodeError> {
+    let fence = take(&mut bytes, 8)?.get_u64_le();
     let left_millis = take(&mut bytes, 4)?.get_u32_le();
     Ok((fence, left_millis, EncodedBatch(bytes)))
 }
@@ -328,7 +319,7 @@ pub(crate) enum ProposeResponse {
     TooMany,
     /// Appended, and not committed when the leader changed. The outcome is unknown.
     LeaderChanged {
-        /// The lowest term in which it can have been appended.
+        /// The term in which it was appended.
         term: u64,
     },
     /// The outcome is unknown: the leader stops, or the deadline has passed.

@@ -1,4 +1,6 @@
 //! Method numbers of the peer protocol, and the texts with which a member is refused.
+//!
+//! The number 7 is retired.
 
 /// Requests a vote.
 pub(crate) const VOTE: u32 = 1;
@@ -12,27 +14,22 @@ pub(crate) const HEARTBEAT: u32 = 4;
 pub(crate) const APPEND: u32 = 5;
 /// A stream that carries a snapshot.
 pub(crate) const SNAPSHOT: u32 = 6;
-/// A forwarded batch of proposals, for a leader of 0.4.0, which lacks [`PROPOSE_IN_TERM`].
-pub(crate) const PROPOSE: u32 = 7;
 /// Requests a read index from the leader.
 pub(crate) const READ_INDEX: u32 = 8;
 /// A forwarded membership change.
 pub(crate) const MEMBERS: u32 = 9;
 /// Requests the current vote of a member.
 pub(crate) const GET_VOTE: u32 = 10;
-/// Exchanges the level of the cluster. Members of level 0 do not know this method.
+/// Exchanges the level of the cluster.
 pub(crate) const LEVEL: u32 = 11;
 /// A stream of calls, each with its own method. The transport serves it.
 pub(crate) const CALLS: u32 = 12;
 /// A forwarded batch of proposals that may be appended only in the term that it names.
-pub(crate) const PROPOSE_IN_TERM: u32 = 13;
-/// Asks a voter whether the sender may replace a failed leader. 0.4.0 does not know this method.
+pub(crate) const PROPOSE: u32 = 13;
+/// Asks a voter whether the sender may replace a failed leader.
 pub(crate) const TAKEOVER: u32 = 14;
-/// Exchanges reports on the history and the disks of two members. 0.5.0 does not know this method.
+/// Exchanges reports on the history and the disks of two members.
 pub(crate) const REPORT: u32 = 15;
-
-/// The beginning of the text with which all versions refuse a method that they do not have.
-const UNKNOWN_METHOD: &str = "unknown method";
 
 /// The beginning of the text that refuses a removed member. The member stops when it reads this.
 const REMOVED: &str = "member was removed from the cluster";
@@ -59,7 +56,7 @@ pub(crate) fn data_loss_refusal(id: u64) -> String {
 }
 
 /// The text for a member that has missed the restore of its cluster. It begins like
-/// [`data_loss_refusal`], so that 0.5.0 obeys it too.
+/// [`data_loss_refusal`], so the member stops when it reads this.
 pub(crate) fn missed_restore_refusal(id: u64) -> String {
     format!(
         "{DATA_LOSS}: the cluster was restored from a snapshot, and {id:x} still has the data from \
@@ -69,12 +66,7 @@ pub(crate) fn missed_restore_refusal(id: u64) -> String {
 
 /// The text for a method that this member does not have.
 pub(crate) fn unknown_method_refusal(method: u32) -> String {
-    format!("{UNKNOWN_METHOD} {method}")
-}
-
-/// Whether a text says that its sender does not have the method.
-pub(crate) fn is_unknown_method_refusal(refusal: &str) -> bool {
-    refusal.starts_with(UNKNOWN_METHOD)
+    format!("unknown method {method}")
 }
 
 /// Whether a text says that the reader was removed.

@@ -11,9 +11,6 @@ use crate::{
     delayed_answers::writes,
 };
 
-/// The numbers of the peer methods for fenced batches and for takeovers.
-const METHODS_OF_0_5_0: [u32; 2] = [13, 14];
-
 #[tokio::test]
 async fn writes_go_on_without_the_leader_and_it_catches_up() {
     let mut cluster = Cluster::new(3, |_| {}).await;
@@ -149,41 +146,6 @@ async fn write_to_a_leader_that_hangs_goes_to_its_successor() {
     cluster.network.freeze(leader, false);
     cluster.wait_equal().await;
     assert_eq!(writes(cluster.node(leader), "a"), 1);
-    cluster.shutdown().await;
-}
-
-/// M5: such a leader may append the write in a later term, so the write must not be resent.
-#[tokio::test]
-async fn write_to_a_leader_of_0_4_0_that_hangs_stays_in_doubt() {
-    let cluster = Cluster::new(3, |config| {
-        config.request_timeout = Duration::from_secs(120)
-    })
-    .await;
-    for method in METHODS_OF_0_5_0 {
-        cluster.network.remove_method(method);
-    }
-
-    let leader = cluster.leader().await;
-    let survivor = cluster.follower().await;
-    put_with_retry(cluster.node(survivor), "before", "1").await;
-    cluster.network.freeze(leader, true);
-
-    let node = cluster.node(survivor).clone();
-    let stuck = spawn(async move { node.propose(put("stuck", "1")).await });
-    let elected = || {
-        let known = *cluster.node(survivor).leadership().borrow();
-        known.leader.is_some_and(|id| id != leader)
-    };
-    until("another leader", elected).await;
-
-    // The first write is still in flight and its outcome unknown. Later ones go to the new leader
-    // at once.
-    put_with_retry(cluster.node(survivor), "after", "1").await;
-    assert!(!stuck.is_finished());
-
-    stuck.abort();
-    cluster.network.freeze(leader, false);
-    cluster.wait_equal().await;
     cluster.shutdown().await;
 }
 

@@ -8,16 +8,20 @@ use catena_runtime::{BoxFuture, Duplex, NetError, Service};
 
 use crate::cluster::{Cluster, put_with_retry, url};
 
-/// A member that answers like e09f6dc, whose methods end at 10.
+/// The number of the peer method that exchanges levels.
+const LEVEL_METHOD: u32 = 11;
+
+/// A member that supports only level 0.
 struct OlderVersion(Arc<dyn Service>);
 
 impl Service for OlderVersion {
     fn call(&self, from: u64, method: u32, body: Bytes) -> BoxFuture<'_, Result<Bytes, NetError>> {
         match method {
-            ..=10 => self.0.call(from, method, body),
-            _ => {
-                Box::pin(async move { Err(NetError::Refused(format!("unknown method {method}"))) })
+            LEVEL_METHOD => {
+                let (supported, cluster) = (0_u32, 0_u32);
+                Box::pin(async move { Ok(catena_store::codec::encode(&(supported, cluster))) })
             }
+            _ => self.0.call(from, method, body),
         }
     }
 

@@ -30,8 +30,6 @@ struct State {
     callees: HashMap<(u64, u32), BTreeSet<u64>>,
     /// Callers and methods whose next request arrives without its last byte.
     requests_to_truncate: HashSet<(u64, u32)>,
-    /// Methods that no member knows.
-    unknown_methods: HashSet<u32>,
     /// Links whose next answer is lost.
     answers_to_lose: HashSet<(u64, u64)>,
     /// Links whose requests are lost.
@@ -99,11 +97,6 @@ impl TestNetwork {
             .lock()
             .requests_to_truncate
             .insert((from, method));
-    }
-
-    /// Refuses a method from now on, as an earlier release does.
-    pub(crate) fn remove_method(&self, method: u32) {
-        self.state.lock().unknown_methods.insert(method);
     }
 
     /// Loses the answer to the next call on a link. The call is processed.
@@ -233,9 +226,6 @@ impl Network for MemberNetwork {
 
             let delay = {
                 let mut state = self.network.state.lock();
-                if state.unknown_methods.contains(&method) {
-                    return Err(NetError::Refused(format!("unknown method {method}")));
-                }
                 if state.requests_to_truncate.remove(&(self.from, method)) {
                     body.truncate(body.len() - 1);
                 }

@@ -118,9 +118,6 @@ impl Server {
 
         found.unwrap_or_else(|error| {
             let reason = match error {
-                NetError::Refused(text) if text.starts_with("unknown method") => {
-                    "its release has no audit log".to_owned()
-                }
                 NetError::Timeout => format!("it has not answered within {MEMBER_TIMEOUT:?}"),
                 error => error.to_string(),
             };

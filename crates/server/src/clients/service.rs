@@ -142,9 +142,6 @@ fn decode(report: &Bytes) -> Result<Vec<ReportedClient>, NetError> {
 
 fn explain(error: &NetError) -> String {
     match error {
-        NetError::Refused(text) if text.starts_with("unknown method") => {
-            "it runs a release before 0.7.0".to_owned()
-        }
         NetError::Timeout => format!("it has not answered within {MEMBER_TIMEOUT:?}"),
         error => error.to_string(),
     }

@@ -38,10 +38,7 @@ const NAMES: [&str; 17] = [
     "etcd_server_quota_backend_bytes",
 ];
 
-/// How the refusal of a release without this method begins.
-const UNKNOWN_METHOD: &str = "unknown method";
-
-/// The gauges of a member. They are empty if it answers, but is too old for this call.
+/// The gauges of a member.
 pub(crate) async fn read(
     server: Weak<Server>,
     id: u64,
@@ -51,15 +48,11 @@ pub(crate) async fn read(
     if id == server.node.member_id() {
         return own(server).await;
     }
-    match server
+    let text = server
         .node
         .call_member(id, GAUGES, Bytes::new(), limit)
-        .await
-    {
-        Ok(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
-        Err(NetError::Refused(text)) if text.starts_with(UNKNOWN_METHOD) => Ok(String::new()),
-        Err(error) => Err(error),
-    }
+        .await?;
+    Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Answers the calls of other members from now on.

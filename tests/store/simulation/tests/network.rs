@@ -160,7 +160,7 @@ impl Service for Counting {
 pub(super) fn only_some_calls_arrive_twice() {
     with_seeds(5, async |rng| {
         const VOTE: u32 = 1;
-        const PROPOSE: u32 = 7;
+        const PROPOSE: u32 = 13;
         let (net, port) = pair(&rng);
         let counting = Arc::new(Counting::default());
         net.attach(2, counting.clone());
