@@ -98,7 +98,6 @@ pub(crate) async fn bucket_lists(
 }
 
 /// Marks a backup as incomplete if its shards do not have each bucket once, and it does not say why.
-/// The store does not know the shards of a service of 0.4.0.
 pub(crate) async fn check_buckets(
     manifest: &mut Manifest,
     dir: &Path,

@@ -63,8 +63,7 @@ impl CheckSource for Records {
 }
 
 impl Records {
-    /// The deletions belong to one revision. Their alert has the kind `backup`, because collectors of
-    /// 0.6.0 cannot read the incidents if one has an unknown kind.
+    /// The deletions belong to one revision. Their alert has the kind `backup`.
     fn check_deletions(&self, deletions: &[Deletion]) -> Check {
         let revision = deletions[0].revision;
         let prefixes = Vec::from_iter(deletions.iter().map(|deletion| deletion.prefix.as_str()));

@@ -22,9 +22,8 @@ use tonic::Status;
 
 use crate::{
     archive::{self, FORMAT, Manifest, STORE_FILE},
-    blocking,
-    contents::{self, Contents},
-    databases::{Configured, Databases, Place, SHARD_INFIX},
+    blocking, contents,
+    databases::{Configured, Databases},
     sqlite,
 };
 
@@ -125,7 +124,6 @@ impl Sources<'_> {
     /// Copies the SQLite files of this machine into `work`, and returns the names of the copies.
     async fn copy_databases(&self, manifest: &mut Manifest, work: &Path) -> Result<Vec<String>> {
         let mut files = self.files_in_use(manifest).await?;
-        self.add_unclaimed_shards(&mut files, manifest).await?;
 
         // The order of the settings is that of the locks.
         files.sort_by_key(|(name, _)| {
@@ -166,32 +164,6 @@ impl Sources<'_> {
         Ok(files)
     }
 
-    /// A service of 0.4.0 does not claim its shards, so only the settings name them.
-    async fn add_unclaimed_shards(&self, files: &mut Files, manifest: &mut Manifest) -> Result<()> {
-        for shard in self.configured {
-            let known = &self.databases.identities;
-            let prefix = format!("{}{SHARD_INFIX}", shard.owner);
-            let claims_shards = known.keys().any(|name| name.starts_with(&prefix));
-            let has_first =
-                known.contains_key(&shard.owner) && !manifest.missing.contains(&shard.owner);
-            if shard.shard == 1 || !has_first || claims_shards {
-                continue;
-            }
-
-            match &shard.path {
-                // A shard that was claimed once has been removed or given up.
-                Some(path) if path.exists() && !was_claimed(path, shard).await? => {
-                    files.push((shard.name.clone(), path.clone()))
-                }
-                Some(_) => {}
-                None => manifest
-                    .not_covered
-                    .push(Place::Server.describe(&shard.service())),
-            }
-        }
-        Ok(())
-    }
-
     async fn save_store(&self, path: &Path) -> Result<()> {
         let mut file = tokio::fs::File::from_std(private::create_file(path)?);
         let mut parts = timeout(PART_TIMEOUT, self.store.open()).await??;
@@ -206,12 +178,6 @@ impl Sources<'_> {
         }
         Ok(file.flush().await?)
     }
-}
-
-/// The first claim writes the namespace into a shard.
-async fn was_claimed(path: &Path, shard: &Configured) -> Result<bool> {
-    let contents = Contents::of_file(path, &shard.owner, shard.shard).await?;
-    Ok(contents.namespace.is_some())
 }
 
 /// Keeps each file once, under its first name. The manifest gets its other names.

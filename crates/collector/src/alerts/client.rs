@@ -50,7 +50,7 @@ impl Client {
         &self,
     ) -> Result<Vec<(String, Result<Vec<ReceiverStatus>>)>> {
         self.ask_each(Instant::now() + TEST_TIMEOUT, |client| async move {
-            client.post_if_supported("/v1/receivers/test", &()).await
+            client.post("/v1/receivers/test", &()).await
         })
         .await
     }

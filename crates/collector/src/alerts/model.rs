@@ -43,7 +43,7 @@ pub struct Alert {
     pub started_ms: i64,
     /// When it has ended; `None` while it fires.
     pub resolved_ms: Option<i64>,
-    /// Collectors of 0.4.0 omit it, so [`Alert::severity()`] also looks at the signal.
+    /// The stored alerts of 0.4.0 lack it, so [`Alert::severity()`] also looks at the signal.
     pub(crate) severity: Option<Severity>,
     /// When its severity has last risen.
     #[serde(default, skip_serializing_if = "Option::is_none")]

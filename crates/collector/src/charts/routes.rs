@@ -12,9 +12,7 @@ impl Client {
     /// The figures of a service over time. An unknown service, route or version has no operations.
     pub async fn chart(&self, selection: &Selection) -> Result<Chart> {
         let charts =
-            self.ask_all(
-                |client| async move { client.post_if_supported("/v1/chart", selection).await },
-            );
+            self.ask_all(|client| async move { client.post("/v1/chart", selection).await });
         Ok(charts
             .await?
             .into_iter()

@@ -178,19 +178,13 @@ fn absent<'a>(instances: &[Instance], files: &'a BTreeMap<String, u64>) -> Vec<&
     owners.into_values().collect()
 }
 
-/// Groups the collectors that share a file. Collectors of 0.4.0 name no file, and count as sharing that
-/// of their machine.
+/// Groups the collectors that share a file.
 fn by_file(instances: &[Instance], files: &BTreeMap<String, u64>) -> Vec<Vec<Instance>> {
     let host = |instance: &Instance| instance.endpoints.first().map(|it| it.host.clone());
     let mut groups = BTreeMap::<_, Vec<Instance>>::new();
     for instance in instances {
-        let neighbours = instances.iter().filter(|it| host(it) == host(instance));
-        let file = [instance]
-            .into_iter()
-            .chain(neighbours)
-            .find_map(|it| files.get(&*it.id));
         groups
-            .entry((host(instance), file))
+            .entry((host(instance), files.get(&*instance.id)))
             .or_default()
             .push(instance.clone());
     }

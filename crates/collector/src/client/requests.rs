@@ -64,20 +64,6 @@ impl Client {
         serde_json::from_slice(&body).map_err(Error::internal)
     }
 
-    /// Like [`post`](Self::post), for a route that older collectors lack.
-    pub(crate) async fn post_if_supported<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: &impl Serialize,
-    ) -> Result<T> {
-        let answer = self.post(path, body).await;
-        answer.map_err(|error| match error.is(&reasons::NOT_FOUND) {
-            true => Error::of(&reasons::UNIMPLEMENTED)
-                .with_message("the collector is too old for this query; upgrade it"),
-            false => error,
-        })
-    }
-
     /// Returns the body of a successful response.
     pub(crate) async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes> {
         if is_change(&method, path) {

@@ -16,7 +16,7 @@ const CHOOSE_DATA: &str = "stop the side whose data you do not want, and replace
     (docs/store/rollbacks.md)";
 const OPEN_PORT: &str = "check that it reaches the peer port of the leader";
 
-/// What a member reports about its progress. etcd and 0.5.0 report nothing, which counts as healthy.
+/// What a member reports about its progress. etcd reports nothing, which counts as healthy.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
     sync_seconds: f64,

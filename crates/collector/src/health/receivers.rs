@@ -1,7 +1,7 @@
 //! The checks of the receivers of alerts. Only problems are listed, because a receiver that has had no
 //! alert yet is not known to work.
 
-use catena_middleware::{Result, reasons};
+use catena_middleware::Result;
 
 use super::{Check, State};
 use crate::{
@@ -25,8 +25,6 @@ pub(super) fn checks(answers: &[(String, Result<Vec<ReceiverStatus>>)]) -> Vec<C
     for (id, answer) in answers {
         match answer {
             Ok(receivers) => checks.extend(check_collector(id, receivers, most)),
-            // Collectors of 0.4.0 lack the route.
-            Err(error) if error.is(&reasons::NOT_FOUND) => {}
             Err(error) => {
                 let cause = cause(error);
                 let detail = format!("cannot be asked whether its alerts arrive: {cause}");
@@ -60,6 +58,8 @@ fn failure(collector: &str, receiver: &ReceiverStatus) -> Option<Check> {
 
 #[cfg(test)]
 mod tests {
+    use catena_middleware::{Error, reasons};
+
     use super::*;
 
     fn receiver(error: Option<&str>) -> ReceiverStatus {
@@ -79,9 +79,8 @@ mod tests {
                 Some((State::Failure, "hook")),
             ),
             (Ok(Vec::new()), Some((State::Warning, "second"))),
-            (Err(catena_middleware::Error::of(&reasons::NOT_FOUND)), None),
             (
-                Err(catena_middleware::Error::of(&reasons::INTERNAL)),
+                Err(Error::of(&reasons::INTERNAL)),
                 Some((State::Warning, "second")),
             ),
         ];

@@ -8,8 +8,7 @@
 //!
 //! A built-in service is no longer expected once the gateways leave it out, until it is up again.
 //!
-//! Services of other frameworks have their keys below a prefix of their own. Collectors of 0.5.0
-//! cannot see their instances, and would report them as lost during an upgrade.
+//! Services of other frameworks have their keys below a prefix of their own.
 //!
 //! Gateways are not registered. Each has a record with a lease in the configuration centre, which
 //! stands for its registration here.

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use catena_middleware::{Error, Result};
 use catena_util::hex;
 
-use super::{Search, Sort, SpanDetails, Trace, TraceSummary, ids, search::RESULTS_DEFAULT};
+use super::{Search, SpanDetails, Trace, TraceSummary, ids, search::RESULTS_DEFAULT};
 use crate::{Client, client::report_gap};
 
 impl Client {
@@ -36,23 +36,13 @@ impl Client {
 
     async fn search_all(&self, search: &Search) -> Result<Vec<TraceSummary>> {
         Ok(self
-            .ask_all(|client| async move { client.search_one(search).await })
+            .ask_all(|client| async move {
+                client
+                    .post::<Vec<TraceSummary>>("/v1/trace-search", search)
+                    .await
+            })
             .await?
             .concat())
-    }
-
-    async fn search_one(&self, search: &Search) -> Result<Vec<TraceSummary>> {
-        // Collectors of 0.3.0 would ignore these conditions, so they go to a route of their own.
-        let is_plain = search.since_ms.or(search.until_ms).is_none()
-            && search.sort == Sort::Newest
-            && search.after.is_empty()
-            && search.id.is_empty()
-            && search.version.is_empty()
-            && !search.name.starts_with('"');
-        match is_plain {
-            true => self.post("/v1/trace-search", search).await,
-            false => self.post_if_supported("/v1/trace-pages", search).await,
-        }
     }
 
     /// The names of the services that have spans, sorted.

@@ -19,6 +19,7 @@ type Shared = State<Arc<Store>>;
 pub(super) fn routes(store: Arc<Store>) -> Router {
     Router::new()
         .route("/v1/trace-search", post(search))
+        // Clients of 0.7.0 send some searches here.
         .route("/v1/trace-pages", post(search))
         .route("/v1/trace-services", get(services))
         .route("/v1/traces/{trace}", get(trace))

@@ -109,7 +109,7 @@ fn unreached_callers(stored: &StoredInstance, change: Override) -> Vec<String> {
     let mut warnings = Vec::new();
     for other in &stored.other_keys {
         let effect = if change.stops_calls() && other.is_written_by_catena {
-            "still call the instance: its process does not answer, or is older than 0.6.0"
+            "still call the instance: its process does not answer"
         } else if change.stops_calls() {
             "still call the instance, because the program writes this key"
         } else if change.weight.is_some() && !other.carries_weight {

@@ -58,10 +58,7 @@ impl Namesakes {
         by_lease.into_iter().find_map(|(lease, keys)| {
             let original = native.iter().find(|kv| lease != 0 && kv.lease == lease);
             let is_own = match original {
-                // Instances of 0.3.0 have no label, but a copy in each layout.
-                Some(original) => {
-                    self.has_label(original) || keys.len() == self.shared_prefixes.len()
-                }
+                Some(original) => self.has_label(original),
                 // The original is in another namespace, where the layouts were chosen explicitly.
                 None => keys.iter().any(|kv| layout::is_copy(&kv.value)),
             };

@@ -8,7 +8,7 @@ use catena_api::{
 };
 use catena_app::{App, Outbound, StartError, balanced_transport, module::SharedKey};
 use catena_middleware::{Error, Result, Transport};
-use tonic::{Code, Extensions, Request, Response, Status, metadata::MetadataMap};
+use tonic::{Extensions, Request, Response, Status, metadata::MetadataMap};
 
 use super::saga::Order;
 use crate::chain::{COMPLETE_SINCE, ENTRIES_MAX, chain_key};
@@ -157,11 +157,8 @@ impl LedgerReader<'_> {
         let (metadata, listed, _) = match listed.map(Response::into_parts) {
             Ok(parts) => parts,
             Err(status) => {
-                // The previous release has no such method.
-                if status.code() != Code::Unimplemented {
-                    let cause = status.message();
-                    tracing::warn!(cause, "cannot compare orders with their notifications");
-                }
+                let cause = status.message();
+                tracing::warn!(cause, "cannot compare orders with their notifications");
                 self.has_failed[2] = true;
                 return Vec::new();
             }

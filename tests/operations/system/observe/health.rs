@@ -21,7 +21,7 @@ use crate::{Case, fixture::Chain, gateway::items, poll};
 pub(crate) const CASES: &[Case] = &[
     case!(secure_cluster_reports_a_dead_member_and_a_lost_quorum),
     case!(lost_service_and_its_silence_outlive_the_collector),
-    case!(service_of_another_framework_is_expected_where_0_5_0_does_not_look),
+    case!(service_of_another_framework_is_expected_until_it_is_forgotten),
     case!(each_alertmanager_has_our_silences_after_errors_and_restarts),
 ];
 
@@ -170,7 +170,7 @@ pub(super) fn add_collector(chain: &mut Chain, name: &str) -> Result<()> {
     chain.add_with(name, &["collector"], &flags)
 }
 
-async fn service_of_another_framework_is_expected_where_0_5_0_does_not_look(
+async fn service_of_another_framework_is_expected_until_it_is_forgotten(
     chain: &mut Chain,
 ) -> Result<()> {
     let catena = Tool::new(catena_binary())
@@ -181,8 +181,6 @@ async fn service_of_another_framework_is_expected_where_0_5_0_does_not_look(
         .ok()?;
     add_collector(chain, "first")?;
     expected_below(chain, "foreign-services", "stock").await?;
-    let old_key = "/observe/v1/default/services/stock";
-    ensure!(catena.run(&["etcdctl", "get", old_key])?.ok()?.is_empty());
 
     catena.run(&["etcdctl", "del", "/services/stock/1"])?.ok()?;
     wait_for_status(&catena, 1, &["failure service stock"]).await?;

@@ -119,8 +119,6 @@ async fn own_instances_and_ordinary_data_are_no_namesakes() {
     let (store, registry) = start();
     let _first = built_in(&registry, "a").await;
     let _second = built_in(&registry, "b").await;
-    let unlabelled = registry.register_with_copies(user("old"), options(&LAYOUTS));
-    let _of_earlier_release = unlabelled.await.unwrap();
     store
         .put(request::put("user/7", r#"{"name":"Ann"}"#))
         .await
