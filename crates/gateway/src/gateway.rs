@@ -1,23 +1,16 @@
-//! The gateway as a service of `catena-app`, and [`Gateway`] for programs that serve it themselves.
-
-use std::sync::Arc;
+//! The gateway as a service of `catena-app`.
 
 use axum::{
-    Extension, Router,
+    Router,
     body::Body,
-    middleware::{Next, from_fn, map_response},
+    middleware::{Next, from_fn},
     response::{IntoResponse, Redirect, Response},
 };
-use catena_app::{ForwardedResponse, ProcessState, Service};
+use catena_app::Service;
 use catena_middleware::{
-    Health, Limits, RouteLimits,
-    admit::{body::BodyLimits, host::Hosts},
-    chain::ChainService,
     error::{Error, reasons},
     lifecycle::record_route,
-    observe::RequestMetrics,
 };
-use catena_telemetry::metrics::Registry;
 use futures_util::FutureExt;
 use http::{Method, Request, StatusCode, Uri};
 use tower::{ServiceExt, util::MapRequestLayer};
@@ -40,61 +33,6 @@ pub const MIDDLEWARE: [(&str, &[&str]); 4] = [
         &["rewrite", "headers", "mirror", "weights"],
     ),
 ];
-
-/// The parts and settings of a gateway.
-pub struct GatewayOptions {
-    /// The client of the user service.
-    pub users: UserClient,
-    /// Additional routes. Their requests pass the same middleware.
-    pub more: Router,
-    /// The hosts that are served.
-    pub hosts: Hosts,
-    /// Limits of request bodies.
-    pub body: BodyLimits,
-    /// Time limits of routes.
-    pub limits: RouteLimits,
-    /// The readiness of the process, for `/readyz`.
-    pub health: Health,
-    /// The metrics that `/metrics` returns.
-    pub registry: Arc<Registry>,
-    /// The metrics of requests.
-    pub metrics: Arc<RequestMetrics>,
-}
-
-/// The gateway. Cloning is cheap.
-#[derive(Clone)]
-pub struct Gateway {
-    app: ChainService<Router>,
-}
-
-impl Gateway {
-    /// Builds the gateway. It does not call any service yet.
-    pub fn new(options: GatewayOptions) -> Self {
-        let limits = Limits {
-            body: options.body,
-            route: options.limits.default,
-        };
-        let process = ProcessState::new(options.health, options.registry, options.metrics);
-        // As in version 0.1.0, the errors of additional routes can be plain text.
-        let more = options.more.layer(map_response(keep_unchanged));
-        let app = definition(options.users, more, None)
-            .route_limits(options.limits)
-            .limits(limits)
-            .into_chained(&process.with_hosts(options.hosts))
-            .expect("only invalid gRPC descriptors are refused, and there are none");
-        Self { app }
-    }
-
-    /// The HTTP service, to be served by [`serve`](catena_middleware::serve::serve).
-    pub fn app(&self) -> ChainService<Router> {
-        self.app.clone()
-    }
-}
-
-/// Marks a response, so that it is sent unchanged.
-async fn keep_unchanged(response: Response) -> (Extension<ForwardedResponse>, Response) {
-    (Extension(ForwardedResponse), response)
-}
 
 /// The gateway as a service, for [`App::start`](catena_app::App::start). `more` are additional
 /// routes, and `live` are the features that configuration documents can change. With `live`, it
@@ -221,40 +159,9 @@ async fn method_not_allowed(request: Request<Body>) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use axum::{
-        body::to_bytes,
-        routing::{get, post},
-    };
-    use catena_middleware::Outbound;
-    use tonic::transport::Endpoint;
+    use axum::routing::post;
 
     use super::*;
-
-    #[tokio::test]
-    async fn errors_of_additional_routes_are_unchanged() {
-        let registry = Arc::new(Registry::new().unwrap());
-        let metrics = Arc::new(RequestMetrics::register(&registry).unwrap());
-        let unused = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
-        let no_order = async || (StatusCode::NOT_FOUND, "no such order");
-        let gateway = Gateway::new(GatewayOptions {
-            users: UserClient::remote(Outbound::default().transport(unused)),
-            more: Router::new().route("/orders/{id}", get(no_order)),
-            hosts: Hosts::Any,
-            body: BodyLimits::default(),
-            limits: RouteLimits::default(),
-            health: Health::new(),
-            registry,
-            metrics,
-        });
-
-        let request = Request::get("/orders/7").header("host", "localhost");
-        let request = request.body(Body::empty()).unwrap();
-        let Ok(response) = gateway.app().oneshot(request).await;
-        assert_eq!(response.status(), StatusCode::NOT_FOUND);
-
-        let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
-        assert_eq!(body, "no such order");
-    }
 
     #[tokio::test]
     async fn redirects_lead_only_to_routes_that_are_served() {

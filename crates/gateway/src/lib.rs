@@ -9,14 +9,14 @@
 //! | how a built-in service declares its routes | [`LiveFeatures::serve_annotated`] |
 //! | how the gateway is built | [`definition`] |
 //! | which certificates it presents, and how it redirects to HTTPS | `https/` |
-//! | how requests are parsed and validated | [`extract`] |
+//! | how requests are parsed and validated | [`catena_middleware::extract`] |
 //! | how idempotency keys work | `idempotency/` |
 //! | how requests run in the background | `jobs/` |
 //! | where management is served | [`admin`], with the configuration centre in `config_api/`; [`nacos`] for clients of Nacos |
 //! | how browsers chat | [`chat`] |
 //! | how JSON requests call any gRPC service | [`transcode`] |
 //! | how the gateway is protected from overload | [`policies`] |
-//! | how a service is called | [`UserClient`], [`balanced_transport`] |
+//! | how a service is called | [`UserClient`], [`catena_app::balanced_transport`] |
 //!
 //! Every request passes the [`Chain`](catena_middleware::Chain) of the middleware first. For
 //! example, `GET /users/7` passes the chain, `routes/users.rs` parses the id and calls
@@ -63,9 +63,7 @@ pub mod web;
 
 #[doc(hidden)]
 pub use access::annotated_operations;
-pub use catena_app::{NO_INSTANCE, balanced_transport};
-pub use catena_middleware::extract;
-pub use gateway::{Gateway, GatewayOptions, MIDDLEWARE, definition};
+pub use gateway::{MIDDLEWARE, definition};
 #[doc(hidden)]
 pub use https::redirect_address;
 pub use live::LiveFeatures;

@@ -3,8 +3,7 @@
 //!
 //! - [`chat`]: chat rooms in the store, with the gRPC service `example.ChatService`;
 //! - [`user`]: users, with the gRPC services `catena.user.v1.Users` and `example.UserService`;
-//! - `order`, `inventory`, `payment` and `notification`: the order chain, whose messages are in `chain`;
-//! - [`database`]: SQLite, MySQL, MariaDB, PostgreSQL or the store, selected by URL.
+//! - `order`, `inventory`, `payment` and `notification`: the order chain, whose messages are in `chain`.
 //!
 //! The binary serves the gRPC interfaces with [`catena_app`]. Callers in the same process call the
 //! handlers directly.
@@ -12,7 +11,6 @@
 #[doc(hidden)]
 pub mod chain;
 pub mod chat;
-pub mod database;
 mod inventory;
 mod notification;
 mod order;

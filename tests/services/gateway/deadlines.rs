@@ -5,13 +5,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axum::body::Body;
+use axum::{Router, body::Body};
 use catena_api::example::{UserRequest, user_service_client::UserServiceClient};
-use catena_gateway::{Gateway, GatewayOptions, UserClient};
+use catena_app::ProcessState;
+use catena_gateway::UserClient;
 use catena_middleware::{
-    Error, Health, Outbound, RouteLimits,
-    admit::{body::BodyLimits, host::Hosts},
-    observe::RequestMetrics,
+    Error, Health, Outbound, RouteLimits, chain::ChainService, observe::RequestMetrics,
 };
 use catena_telemetry::metrics::Registry;
 use framework::wait_until;
@@ -161,7 +160,7 @@ async fn malformed_timeout_is_refused() {
 }
 
 /// A gateway whose user service only records the headers of the call.
-fn gateway_recording(recorded: Arc<Mutex<Option<HeaderMap>>>) -> Gateway {
+fn gateway_recording(recorded: Arc<Mutex<Option<HeaderMap>>>) -> ChainService<Router> {
     let service = service_fn(move |request: Request<tonic::body::Body>| {
         *recorded.lock().unwrap() = Some(request.headers().clone());
         async {
@@ -172,19 +171,15 @@ fn gateway_recording(recorded: Arc<Mutex<Option<HeaderMap>>>) -> Gateway {
     });
 
     let registry = Arc::new(Registry::new().unwrap());
-    Gateway::new(GatewayOptions {
-        users: UserClient::remote(Outbound::new(LONG_TIMEOUT).transport(service)),
-        more: axum::Router::new(),
-        hosts: Hosts::Any,
-        body: BodyLimits::default(),
-        limits: RouteLimits {
+    let metrics = Arc::new(RequestMetrics::register(&registry).unwrap());
+    let users = UserClient::remote(Outbound::new(LONG_TIMEOUT).transport(service));
+    catena_gateway::definition(users, Router::new(), None)
+        .route_limits(RouteLimits {
             default: Some(LONG_TIMEOUT),
             prefixes: Vec::new(),
-        },
-        health: Health::new(),
-        metrics: Arc::new(RequestMetrics::register(&registry).unwrap()),
-        registry,
-    })
+        })
+        .into_chained(&ProcessState::new(Health::new(), registry, metrics))
+        .unwrap()
 }
 
 #[tokio::test]
@@ -199,7 +194,6 @@ async fn remaining_deadline_trace_and_language_are_forwarded() {
         .body(Body::empty());
 
     let response = gateway_recording(recorded.clone())
-        .app()
         .oneshot(request.unwrap())
         .await
         .unwrap();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::{Router, routing::post};
 use catena_app::{ProcessState, Service, Success};
-use catena_gateway::extract::{FormBody, Multipart};
+use catena_middleware::extract::{FormBody, Multipart};
 use catena_middleware::{
     Health,
     error::Result,

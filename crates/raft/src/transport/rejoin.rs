@@ -91,12 +91,6 @@ async fn ask<T: DeserializeOwned>(
     answer.unwrap_or_else(|_elapsed| Err(failed("no answer")))
 }
 
-/// The services on the peer ports of a member without an identity. Use [`WaitingMember`] to also
-/// learn whether a running cluster calls the member.
-pub fn routes_while_waiting(standing: Standing) -> Routes {
-    WaitingMember::from(standing).routes()
-}
-
 /// A member without an identity, as its peer ports see it. Clones share the state.
 #[derive(Clone)]
 pub struct WaitingMember {

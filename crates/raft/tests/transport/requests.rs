@@ -146,7 +146,7 @@ async fn followers_know_the_data_directories_of_each_other() {
 #[tokio::test]
 async fn waiting_member_reports_its_standing() {
     let (listener, url) = listen().await;
-    let routes = rejoin::routes_while_waiting(Standing::Waiting);
+    let routes = rejoin::WaitingMember::from(Standing::Waiting).routes();
     let router = Server::builder().add_routes(routes);
     let server = spawn(router.serve_with_incoming(TcpIncoming::from(listener)));
 

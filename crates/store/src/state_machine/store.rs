@@ -103,7 +103,8 @@ impl Store {
     /// Opens a store on a storage engine and rebuilds the state in memory: key index, leases,
     /// members, alarms and users.
     pub fn open(backend: Arc<dyn Backend>, options: Options) -> Result<Self, Fatal> {
-        let RestoredState { engine, memory } = Self::restore(backend)?;
+        let index = restore_index(backend.view()?.as_ref())?;
+        let RestoredState { engine, memory } = RestoredState::new(backend, index)?;
         let metadata = memory.metadata.clone();
         let shared = SharedState::new(metadata, engine, memory.finished_compaction, &options);
         Ok(Self {
@@ -334,14 +335,6 @@ impl Store {
             Some(slice) => Ok(self.finish_compaction_slice(slice.scan()?)),
             None => Ok(false),
         }
-    }
-
-    /// Rebuilds the state that is stored in an engine, for [`install`](Self::install). Reads all
-    /// records once, so it must not run on an async thread. For a snapshot stream,
-    /// [`SnapshotLoader`](crate::SnapshotLoader) avoids this read.
-    pub fn restore(backend: Arc<dyn Backend>) -> Result<RestoredState, Fatal> {
-        let index = restore_index(backend.view()?.as_ref())?;
-        RestoredState::new(backend, index)
     }
 
     /// Replaces the whole state by that of a snapshot from the leader. Readers see it at once.

@@ -1,4 +1,4 @@
-//! A snapshot does not change while entries are applied, and a stored state can be installed.
+//! A snapshot does not change while entries are applied.
 
 use bytes::Bytes;
 use catena_api::etcd::etcdserverpb as pb;
@@ -7,7 +7,7 @@ use catena_store::{
     backend::{Bucket, View, Visit},
 };
 
-use crate::{memory_engine::MemoryEngine, test_member::TestMember};
+use crate::memory_engine::MemoryEngine;
 
 fn put(store: &mut Store, index: u64) {
     let put = pb::PutRequest {
@@ -45,21 +45,4 @@ fn snapshot_excludes_later_changes() {
     assert_eq!(snapshot.position().map(|position| position.index), Some(2));
     assert_eq!(records(&snapshot), 3);
     assert_eq!(records(&reader.snapshot()), 4);
-}
-
-#[test]
-fn state_that_is_restored_from_an_engine_can_be_installed() {
-    let mut source = TestMember::new(Options::default());
-    for index in 0..3 {
-        put(&mut source.store, index);
-    }
-    source.flush();
-
-    let mut target = TestMember::new(Options::default());
-    let restored = Store::restore(source.backend.clone()).unwrap();
-    target.store.install(restored);
-
-    assert_eq!(target.store.applied(), source.store.applied());
-    assert_eq!(target.reader().revision(), 4);
-    assert_eq!(records(&target.reader().snapshot()), 3);
 }

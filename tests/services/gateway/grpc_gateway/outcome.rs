@@ -1,6 +1,6 @@
 //! Compares a response of Catena with one of grpc-gateway.
 
-use catena_gateway::extract::json::{self, Value};
+use catena_middleware::extract::json::{self, Value};
 
 use crate::fixture::http_client::Response;
 
