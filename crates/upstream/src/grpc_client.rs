@@ -99,7 +99,7 @@ fn call_error(error: channel::Error) -> Error {
             return no_instance(service).with_source(error);
         }
         channel::Error::Deadline => &reasons::DEADLINE_EXCEEDED,
-        error if error.is_invalid_response() => &reasons::BAD_UPSTREAM_RESPONSE,
+        channel::Error::InvalidResponse { .. } => &reasons::BAD_UPSTREAM_RESPONSE,
         channel::Error::Unreachable { .. }
         | channel::Error::Refused { .. }
         | channel::Error::Lost { .. } => &reasons::UPSTREAM_UNAVAILABLE,
@@ -123,12 +123,16 @@ mod tests {
 
     #[test]
     fn instances_are_only_named_in_the_log() {
-        let lost = |reason: &str| channel::Error::Lost {
+        let lost = channel::Error::Lost {
             instance: "user-1".to_owned(),
             address: "10.0.0.7:50051".to_owned(),
-            reason: reason.to_owned(),
+            reason: "reset".to_owned(),
         };
-        let invalid = lost("invalid response: no HTTP version");
+        let invalid = channel::Error::InvalidResponse {
+            instance: "user-1".to_owned(),
+            address: "10.0.0.7:50051".to_owned(),
+            reason: "no HTTP version".to_owned(),
+        };
         let no_instance = channel::Error::NoInstance {
             service: "user".to_owned(),
             why: NoInstance::default(),
@@ -136,7 +140,7 @@ mod tests {
         };
 
         for (error, reason) in [
-            (lost("reset"), &reasons::UPSTREAM_UNAVAILABLE),
+            (lost, &reasons::UPSTREAM_UNAVAILABLE),
             (invalid, &reasons::BAD_UPSTREAM_RESPONSE),
             (no_instance, &NO_INSTANCE),
             (channel::Error::Deadline, &reasons::DEADLINE_EXCEEDED),

@@ -22,7 +22,6 @@ use tonic::body::Body;
 use super::{
     Attempts, Call, CallOptions, ChannelOptions, Error, ResponseBody,
     attempt_trace::AttemptTrace,
-    error::INVALID_RESPONSE,
     response_body::failed_status,
     retry,
     shared_balancer::{self, CallGuard, PickedInstance, SharedBalancer},
@@ -274,10 +273,6 @@ impl PickedInstance {
     /// The error of an attempt at this instance.
     pub(super) fn error(&self, kind: FailureKind, reason: String) -> Error {
         let (instance, address) = (self.instance.id.clone(), self.endpoint.address());
-        let reason = match kind {
-            FailureKind::InvalidResponse => format!("{INVALID_RESPONSE}{reason}"),
-            FailureKind::Unreachable | FailureKind::Refused | FailureKind::Lost => reason,
-        };
         match kind {
             FailureKind::Unreachable => Error::Unreachable {
                 instance,
@@ -289,7 +284,12 @@ impl PickedInstance {
                 address,
                 reason,
             },
-            FailureKind::Lost | FailureKind::InvalidResponse => Error::Lost {
+            FailureKind::InvalidResponse => Error::InvalidResponse {
+                instance,
+                address,
+                reason,
+            },
+            FailureKind::Lost => Error::Lost {
                 instance,
                 address,
                 reason,

@@ -39,8 +39,7 @@ pub enum Error {
         /// The cause.
         reason: String,
     },
-    /// The connection broke before the response was complete, or the response is invalid
-    /// ([`is_invalid_response`](Self::is_invalid_response)). The instance may have processed the
+    /// The connection broke before the response was complete. The instance may have processed the
     /// call, or may still do so.
     #[error(
         "connection to instance {instance} at {address} lost before the response was complete: \
@@ -54,14 +53,20 @@ pub enum Error {
         /// The cause.
         reason: String,
     },
+    /// The instance has sent something that is not valid HTTP. It may have processed the call.
+    #[error("instance {instance} at {address} has sent an invalid response: {reason}")]
+    InvalidResponse {
+        /// The instance's id.
+        instance: String,
+        /// The instance's address.
+        address: String,
+        /// The cause.
+        reason: String,
+    },
     /// The deadline has passed. The instance may have processed the call, or may still do so.
     #[error("deadline exceeded")]
     Deadline,
 }
-
-/// The beginning of `reason` in [`Error::Lost`] if the response is not valid HTTP. A variant of its
-/// own would break programs that match all variants.
-pub(super) const INVALID_RESPONSE: &str = "invalid response: ";
 
 fn last_error(error: Option<&Error>) -> String {
     error.map_or_else(String::new, |error| format!("; last error: {error}"))
@@ -74,7 +79,7 @@ impl Error {
             Self::NoInstance { .. } => NoInstance::REASON,
             Self::Unreachable { .. } => "INSTANCE_UNREACHABLE",
             Self::Refused { .. } => "INSTANCE_REFUSED",
-            Self::Lost { .. } => "INSTANCE_LOST",
+            Self::Lost { .. } | Self::InvalidResponse { .. } => "INSTANCE_LOST",
             Self::Deadline => "DEADLINE_EXCEEDED",
         }
     }
@@ -82,20 +87,15 @@ impl Error {
     /// Whether the call may have had an effect. If `false`, it had none and will have none.
     pub fn is_unknown_outcome(&self) -> bool {
         match self {
-            Self::Lost { .. } | Self::Deadline => true,
+            Self::Lost { .. } | Self::InvalidResponse { .. } | Self::Deadline => true,
             Self::NoInstance { .. } | Self::Unreachable { .. } | Self::Refused { .. } => false,
         }
-    }
-
-    /// Whether the instance has sent something that is not valid HTTP.
-    pub fn is_invalid_response(&self) -> bool {
-        matches!(self, Self::Lost { reason, .. } if reason.starts_with(INVALID_RESPONSE))
     }
 
     /// Whether the connection broke before the response began.
     #[doc(hidden)]
     pub fn is_broken_connection(&self) -> bool {
-        matches!(self, Self::Lost { .. }) && !self.is_invalid_response()
+        matches!(self, Self::Lost { .. })
     }
 
     /// The error behind a status that the channel made. `None` if the service sent the status.
@@ -118,7 +118,8 @@ impl From<Error> for Status {
             Error::NoInstance { .. }
             | Error::Unreachable { .. }
             | Error::Refused { .. }
-            | Error::Lost { .. } => Self::unavailable(error.to_string()),
+            | Error::Lost { .. }
+            | Error::InvalidResponse { .. } => Self::unavailable(error.to_string()),
         };
         status.set_source(Arc::new(error));
         status
@@ -130,16 +131,6 @@ mod tests {
     use tonic::Code;
 
     use super::*;
-
-    /// Programs written for version 0.1.0 match these variants. Another variant would break them.
-    #[test]
-    fn no_variant_was_added() {
-        let has_sent_request = |error: Error| match error {
-            Error::NoInstance { .. } | Error::Unreachable { .. } => false,
-            Error::Refused { .. } | Error::Lost { .. } | Error::Deadline => true,
-        };
-        assert!(has_sent_request(Error::Deadline));
-    }
 
     #[test]
     fn status_keeps_the_error() {

@@ -63,10 +63,6 @@ const CAUSE_CHARS_MAX: usize = 200;
 /// The format in which an instance is stored. Variants are ordered by how much information they
 /// carry, most first: where several layouts describe the same address, the first one is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[allow(
-    clippy::manual_non_exhaustive,
-    reason = "the hidden variant has a public name, and no more variants are planned"
-)]
 pub enum Layout {
     /// `/registry/v1/{ns}/{service}/{id}`: all fields of the instance as JSON.
     Native,
@@ -76,16 +72,11 @@ pub enum Layout {
     GrpcNaming,
     /// go-zero: `{service}/{lease id}`, with `host:port`.
     GoZero,
-    /// The former name of [`Layout::Plain`]. It is still a variant, so that programs can import it.
-    #[doc(hidden)]
-    Article,
+    /// `/services/{service}/{id}`, with `host:port`. Easy to write by hand or from a script.
+    Plain,
 }
 
 impl Layout {
-    /// `/services/{service}/{id}`, with `host:port`. Easy to write by hand or from a script.
-    #[allow(non_upper_case_globals, reason = "it is used like a variant")]
-    pub const Plain: Self = Self::Article;
-
     /// All layouts.
     pub const ALL: [Self; 5] = [
         Self::Native,

@@ -84,7 +84,8 @@ impl Outcome {
                 channel::Error::NoInstance { last: Some(_), .. }
                 | channel::Error::Unreachable { .. }
                 | channel::Error::Refused { .. }
-                | channel::Error::Lost { .. },
+                | channel::Error::Lost { .. }
+                | channel::Error::InvalidResponse { .. },
             )
             | None => Self::Failure,
         }

@@ -589,7 +589,7 @@ async fn invalid_http_response_is_recognised() {
     let client = List::of(&[instance]).client(options());
     let request = http::Request::get("/id").body(Empty::<Bytes>::new());
     let error = client.send(request.unwrap()).await.unwrap_err();
-    assert!(error.is_invalid_response(), "{error}");
+    assert!(matches!(error, Error::InvalidResponse { .. }), "{error}");
     assert_eq!(error.reason(), "INSTANCE_LOST");
     assert_eq!(faulty_server.requests(), 1);
 }
