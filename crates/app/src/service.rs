@@ -460,6 +460,9 @@ impl Service {
             forms: self.forms,
             body: self.body_limits,
             limits: self.route_limits,
+            cors: self.cors,
+            find_rules: self.find_rules,
+            any_content_at: self.any_content_at,
         };
 
         let dispatcher = Dispatcher {
@@ -476,10 +479,8 @@ impl Service {
         };
 
         let service = chain.layer(Router::new()).with_access_log(self.access_log);
-        let service = service.with_any_content_at(self.any_content_at);
         let service = service.with_handler(dispatcher.into_handler());
-        let service = service.with_trusted_proxies(process.trusted_proxies.clone());
-        Ok(service.with_cors(self.cors).with_rules(self.find_rules))
+        Ok(service.with_trusted_proxies(process.trusted_proxies.clone()))
     }
 }
 

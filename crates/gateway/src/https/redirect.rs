@@ -58,14 +58,17 @@ pub(crate) fn redirect_service(
         is_forwarded: true,
     };
 
-    let chain = Chain::new(app.request_metrics()).with_hosts(Hosts::Any);
-    let service = chain
+    let chain = Chain {
+        hosts: Hosts::Any,
+        find_rules: Some(Arc::new(move |_| Ok(Some(rules)))),
+        ..Chain::new(app.request_metrics())
+    };
+    chain
         .layer(Router::new())
-        .with_rules(Some(Arc::new(move |_| Ok(Some(rules)))));
-    service.with_handler(Arc::new(move |request| {
-        let (port, request) = (port.clone(), request.map(drop));
-        Box::pin(async move { port.respond(&request).await.into_response() })
-    }))
+        .with_handler(Arc::new(move |request| {
+            let (port, request) = (port.clone(), request.map(drop));
+            Box::pin(async move { port.respond(&request).await.into_response() })
+        }))
 }
 
 struct PlainPort {

@@ -31,6 +31,7 @@ use http::{Request, Response};
 
 use crate::{
     admit::{body::BodyLimits, host::Hosts},
+    cors::Cors,
     error::Result,
     observe::RequestMetrics,
 };
@@ -70,6 +71,12 @@ pub struct Chain {
     pub body: BodyLimits,
     /// Time limits of routes.
     pub limits: RouteLimits,
+    /// The web pages of other sites that may use the server.
+    pub cors: Cors,
+    /// Finds the rules for a request, if routes can change while requests are served.
+    pub find_rules: Option<FindRules>,
+    /// A path whose handler checks the content type itself.
+    pub any_content_at: Option<&'static str>,
 }
 
 impl Chain {
@@ -82,6 +89,9 @@ impl Chain {
             forms: None,
             body: BodyLimits::default(),
             limits: RouteLimits::default(),
+            cors: Cors::default(),
+            find_rules: None,
+            any_content_at: None,
         }
     }
 

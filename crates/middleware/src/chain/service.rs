@@ -13,8 +13,8 @@ use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use tower::{Layer, Service};
 
-use super::{Chain, FindRules, Limits, RequestHandler, steps::Steps};
-use crate::{client_address::TrustedProxies, cors::Cors, future::boxed, observe::AccessLog};
+use super::{Chain, Limits, RequestHandler, steps::Steps};
+use crate::{client_address::TrustedProxies, future::boxed, observe::AccessLog};
 
 impl<S> Layer<S> for Chain {
     type Service = ChainService<S>;
@@ -27,14 +27,11 @@ impl<S> Layer<S> for Chain {
                     body: self.body,
                     route: self.limits.default,
                 })),
-                cors: Cors::default(),
-                find_rules: None,
                 trusted_proxies: None,
                 tracer: Tracer::default(),
                 quiet: None,
                 handler: None,
                 access_log: None,
-                any_content_at: None,
             }),
             inner: Some(inner),
         }
@@ -50,21 +47,6 @@ pub struct ChainService<S> {
 }
 
 impl<S> ChainService<S> {
-    /// Sets the web pages of other sites that may use the server.
-    #[must_use]
-    pub fn with_cors(mut self, cors: Cors) -> Self {
-        Arc::make_mut(&mut self.steps).cors = cors;
-        self
-    }
-
-    /// Sets the function that finds the rules for a request, if routes can change while requests
-    /// are served.
-    #[must_use]
-    pub fn with_rules(mut self, find: Option<FindRules>) -> Self {
-        Arc::make_mut(&mut self.steps).find_rules = find;
-        self
-    }
-
     /// Sets the proxies that may report the client's address.
     #[doc(hidden)]
     #[must_use]
@@ -78,14 +60,6 @@ impl<S> ChainService<S> {
     #[must_use]
     pub fn with_access_log(mut self, log: Option<AccessLog>) -> Self {
         Arc::make_mut(&mut self.steps).access_log = log;
-        self
-    }
-
-    /// Leaves the check of the content type to the handler of this path.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_any_content_at(mut self, path: Option<&'static str>) -> Self {
-        Arc::make_mut(&mut self.steps).any_content_at = path;
         self
     }
 

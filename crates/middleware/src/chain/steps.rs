@@ -9,7 +9,7 @@ use http::{HeaderValue, Method, Request, Response, Version, header};
 use tonic::Code;
 use tower::{Service, ServiceExt};
 
-use super::{Chain, FindRules, Limits, RequestHandler, RouteRules};
+use super::{Chain, Limits, RequestHandler, RouteRules};
 use crate::{
     admit::{
         body::{self, BodyLimits},
@@ -18,7 +18,7 @@ use crate::{
         origin, target,
     },
     client_address::{self, TrustedProxies},
-    cors::{Cors, CorsCheck},
+    cors::CorsCheck,
     deadline::{self, Deadline},
     error::{Result, reasons},
     future::boxed,
@@ -30,23 +30,18 @@ use crate::{
     trace::TRACE_ID,
 };
 
-/// The chain, and settings that were added later. They are not fields of [`Chain`], because a new
-/// public field would break programs that create it with a struct expression.
+/// The chain, and what a [`ChainService`](super::ChainService) adds to it.
 #[derive(Clone)]
 pub(super) struct Steps {
     pub(super) chain: Chain,
     /// Shared by all clones.
     pub(super) limits: Arc<ArcSwap<Limits>>,
-    pub(super) cors: Cors,
-    pub(super) find_rules: Option<FindRules>,
     pub(super) trusted_proxies: Option<TrustedProxies>,
     pub(super) tracer: Tracer,
     /// A prefix of paths, and the tracer for them.
     pub(super) quiet: Option<(&'static str, Tracer)>,
     pub(super) handler: Option<RequestHandler>,
     pub(super) access_log: Option<AccessLog>,
-    /// A path whose handler checks the content type itself.
-    pub(super) any_content_at: Option<&'static str>,
 }
 
 impl Steps {
@@ -61,14 +56,16 @@ impl Steps {
     {
         match &self.trusted_proxies {
             Some(proxies) => proxies.resolve(request),
-            None if self.find_rules.is_some() => client_address::resolve_without_list(request),
+            None if self.chain.find_rules.is_some() => {
+                client_address::resolve_without_list(request)
+            }
             // The handlers of a service need the headers that the gateway has set.
             None => {}
         }
 
         // Only gateways accept gRPC-web, because they check `Host` and `Origin`. Other servers skip these
         // checks for gRPC.
-        let grpc_web = match self.find_rules {
+        let grpc_web = match self.chain.find_rules {
             Some(_) => GrpcWebCall::begin(request),
             None => None,
         };
@@ -77,8 +74,8 @@ impl Steps {
             Some((prefix, tracer)) if request.uri().path().starts_with(prefix) => tracer,
             Some(_) | None => &self.tracer,
         };
-        let context = RequestContext::received(request, tracer, self.find_rules.is_some());
-        let cors = self.cors.check(request);
+        let context = RequestContext::received(request, tracer, self.chain.find_rules.is_some());
+        let cors = self.chain.cors.check(request);
         let peer = request.extensions().get().copied();
         let mut observer =
             RequestObserver::start(context.clone(), self.chain.metrics.clone(), peer);
@@ -152,7 +149,7 @@ impl Steps {
     {
         let protocol = context.protocol();
         let limits = **self.limits.load();
-        let rules = match &self.find_rules {
+        let rules = match &self.chain.find_rules {
             Some(find) => find(request)?,
             None => None,
         };
@@ -289,7 +286,7 @@ impl Steps {
                 false => origin::admit(request)?,
             }
         }
-        if !accepts_forms && self.any_content_at != Some(path) {
+        if !accepts_forms && self.chain.any_content_at != Some(path) {
             content::admit(request)?;
         }
         Ok(None)
