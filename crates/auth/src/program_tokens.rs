@@ -156,7 +156,7 @@ impl ProgramTokens {
     pub async fn revoke_subject(&self, subject: &str) -> Result<usize> {
         let (kv, prefix) = (&*self.kv, &self.revocations);
         let listed = self.list(Some(subject)).await?;
-        // A revocation by id depends on no clock, and processes of 0.4.0 follow it too.
+        // A revocation by id depends on no clock.
         for token in &listed {
             let owner = Some(subject.to_owned());
             let revoked = revocation::put(kv, prefix, token.revocation_id(), owner, token.ttl());

@@ -4,7 +4,6 @@
 //! that messages keep flowing while the store is down.
 //!
 //! With SQLite, the holder does not renew the row, and keeps the lease by renewing its [`LeaseLocks`].
-//! A process of 0.3.0 knows only the row, so it takes the lease and keeps it.
 
 use std::time::Duration;
 

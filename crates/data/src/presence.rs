@@ -1,8 +1,8 @@
 //! [`Presence`]: lets the processes of an SQLite file see at once that the holder of a lease has died.
 //!
 //! Each holder locks a file that is named after its id. The kernel releases the lock of a process that
-//! dies, so a file without a lock proves the death. A holder without a file, such as a process of 0.4.0,
-//! keeps its lease until the lease ends.
+//! dies, so a file without a lock proves the death. A holder without a file keeps its lease
+//! until the lease ends.
 
 use std::{
     fs::{self, File},

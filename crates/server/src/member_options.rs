@@ -2,8 +2,7 @@
 
 use crate::{AuditConfig, AuthConfig, HttpConfig, MemberTls, RecoveryConfig};
 
-/// Settings for [`Member::start_with`](crate::Member::start_with). New settings go here, because a new
-/// field of [`ServerConfig`](crate::ServerConfig) would break programs that name all its fields.
+/// Settings for [`Member::start_with`](crate::Member::start_with).
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct MemberOptions {

@@ -16,7 +16,7 @@ const GRPC: [Scheme; 2] = [Scheme::Grpc, Scheme::Grpcs];
 enum Origin {
     #[default]
     Foreign,
-    /// A gRPC server that Catena has registered. The built-in services of 0.3.0 have no label.
+    /// A gRPC server that Catena has registered. It can replace the built-in service.
     Unlabelled,
     BuiltIn,
 }

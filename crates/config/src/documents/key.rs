@@ -157,8 +157,8 @@ impl DocumentName {
         format!("{}{version:020}", self.prefix(KeyKind::History))
     }
 
-    /// The key with the deletions. It is outside the prefix of the versions, where 0.4.0 expects
-    /// nothing else. No name contains `!`.
+    /// The key with the deletions. It is outside the prefix of the versions.
+    /// No name contains `!`.
     pub(crate) fn deletions_key(&self) -> String {
         format!("{}!deletions", self.key(KeyKind::History))
     }

@@ -3,8 +3,8 @@
 //! Each command is answered, also when it is repeated. So the order service recovers from any lost
 //! message by sending its command again.
 //!
-//! The previous release refuses payloads that it does not know. So further facts of a message are
-//! its *detail*: JSON in a header, which that release neither sends nor reads.
+//! A consumer refuses payloads that it does not know. So further facts of a message are its *detail*:
+//! JSON in a header, which a message can lack.
 
 use catena_data::{Message, Transaction};
 use catena_middleware::{Error, Result};

@@ -20,7 +20,7 @@ pub(super) const FRESH_FOR: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// When the inventory service was asked for a product. In the cache, this field follows those of the
-/// product, so that instances of the previous release can still read the value.
+/// product.
 #[derive(Clone, Copy, Message)]
 pub(super) struct Asked {
     #[prost(int64, tag = "1000")]
