@@ -330,16 +330,13 @@ mod tests {
     use catena_server::TemporaryMember;
 
     use super::*;
-    use crate::{Language, Settings};
+    use crate::Settings;
 
     #[tokio::test]
     async fn shutdown_stops_following_the_settings() {
         let member = TemporaryMember::start().unwrap();
 
-        // `App::with_store` sets the language of the whole process, and other tests expect
-        // `Language::default()`.
-        let settings = Settings::new("shop").language(Language::default());
-        let settings = settings.auth(Some(AuthSource::Store));
+        let settings = Settings::new("shop").auth(Some(AuthSource::Store));
         let app = App::with_store(member.kv(), settings).unwrap();
         app.start_authentication("shop-1").await.unwrap();
         let authentication = app.inner.authentication.as_ref().unwrap();

@@ -132,8 +132,8 @@ mod tests {
                 "missing field `name`",
             ),
             (409, "taken", "CONFLICT", "taken"),
-            (418, "", "BAD_REQUEST", reasons::BAD_REQUEST.zh),
-            (500, "password is hunter2", "INTERNAL", reasons::INTERNAL.zh),
+            (418, "", "BAD_REQUEST", reasons::BAD_REQUEST.en),
+            (500, "password is hunter2", "INTERNAL", reasons::INTERNAL.en),
         ] {
             let code = StatusCode::from_u16(status).unwrap();
             let (found, body) = converted((code, text).into_response()).await;

@@ -43,10 +43,7 @@ mod version;
 
 use std::{env, process::ExitCode};
 
-use catena_app::{
-    Language,
-    module::{Module, normalize_arguments, parse::exit_with_usage_error},
-};
+use catena_app::module::{Module, normalize_arguments, parse::exit_with_usage_error};
 use catena_etcdctl as etcdctl;
 #[doc(hidden)]
 pub use catena_member_cli::fuzzing;
@@ -180,9 +177,6 @@ fn parse(arguments: &[String]) -> Result<Catena, clap::Error> {
 }
 
 fn run_subcommand(arguments: &[String]) -> anyhow::Result<ExitCode> {
-    // Commands that start services set the language for the clients of these services later.
-    Language::set_default(Language::English);
-
     let line = parse(arguments).unwrap_or_else(|error| exit_with_usage_error(&error));
     match line.command {
         Command::Server | Command::Etcdctl(_) => unreachable!("`dispatch` handles this command"),

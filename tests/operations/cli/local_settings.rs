@@ -53,6 +53,10 @@ fn is_english_error(response: &str) -> bool {
     response.starts_with("HTTP/1.1 404") && response.is_ascii()
 }
 
+fn is_chinese_error(response: &str) -> bool {
+    response.starts_with("HTTP/1.1 404") && !response.is_ascii()
+}
+
 #[test]
 fn flags_variables_and_the_locale_reach_the_services() {
     for name in COMMANDS {
@@ -61,11 +65,11 @@ fn flags_variables_and_the_locale_reach_the_services() {
         let nacos = format!("127.0.0.1:{}", framework::free_port());
         command
             .args(["--gateway-nacos-listen", &nacos])
-            .env("LC_ALL", "en_US.UTF-8");
+            .env("LC_ALL", "zh_CN.UTF-8");
 
         let mut running = RunningProgram::start(command.env("CATENA_USER_LAYOUTS", "plain"));
         let gateway = address(&mut running, "Chat page:");
-        wait_for_response(&gateway, "/users/1", is_english_error);
+        wait_for_response(&gateway, "/users/1", is_chinese_error);
         let instances = "/nacos/v1/ns/instance/list?serviceName=user";
         wait_for_response(&nacos, instances, |it| it.starts_with("HTTP/1.1 200"));
 
@@ -85,13 +89,12 @@ fn flags_variables_and_the_locale_reach_the_services() {
 }
 
 #[test]
-fn without_a_locale_errors_are_chinese_and_the_flag_is_named() {
+fn without_a_locale_errors_are_english() {
     for name in COMMANDS {
         let dir = tempfile::tempdir().unwrap();
         let mut running = RunningProgram::start(&mut local(name, dir.path()).0);
         let gateway = address(&mut running, "Chat page:");
-        running.wait_for("--language en");
-        wait_for_response(&gateway, "/users/1", |response| !response.is_ascii());
+        wait_for_response(&gateway, "/users/1", is_english_error);
     }
 }
 

@@ -116,9 +116,9 @@ async fn age_zero_differs_from_missing_age() {
     assert!(client.call("POST", "/users", Some(&absent)).await.json()["data"]["age"].is_null());
 }
 
-/// Validation messages are in Chinese by default.
+/// A client that asks for Chinese gets the article's validation messages.
 #[tokio::test]
-async fn validation_messages_default_to_chinese() {
+async fn validation_messages_are_in_chinese_on_request() {
     for transport in [Transport::Local, Transport::Channel] {
         let gateway = TestGateway::start_with(Options {
             age_min: 18,
@@ -128,16 +128,27 @@ async fn validation_messages_default_to_chinese() {
         .await;
         let mut client = client(&gateway).await;
 
+        let headers = [
+            ("content-type", "application/json"),
+            ("accept-language", "zh"),
+        ];
+
         let minor = json!({"name": "a", "email": "a@b.c", "age": 17}).to_string();
-        let response = client.call("POST", "/users", Some(&minor)).await;
+        let response = client.call_with("POST", "/users", &headers, &minor).await;
         assert_eq!(
             response.json()["details"],
             json!([{"field": "age", "rule": "gte", "message": "年龄不能小于18"}])
         );
 
         let blank = json!({"name": " ", "email": "a@b.c"}).to_string();
-        let response = client.call("POST", "/users", Some(&blank)).await;
+        let response = client.call_with("POST", "/users", &headers, &blank).await;
         assert_eq!(response.json()["details"][0]["message"], "用户名不能为空");
+
+        let response = client.call("POST", "/users", Some(&blank)).await;
+        assert_eq!(
+            response.json()["details"][0]["message"],
+            "name must not be blank"
+        );
     }
 }
 

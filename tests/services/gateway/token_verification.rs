@@ -3,7 +3,7 @@
 use std::{fs, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use catena_app::{
-    Access, App, AuthSource, Identity, Keyring, Language, Service, Settings,
+    Access, App, AuthSource, Identity, Keyring, Service, Settings,
     auth::{AuthSettings, revoke},
     axum::{Router, routing::get},
 };
@@ -25,9 +25,7 @@ struct Shop {
 
 impl Shop {
     async fn start(kv: Arc<dyn Kv>, auth: Option<&Path>) -> Self {
-        // The language applies to the whole process, and other tests expect this one.
         let settings = Settings::new("shop")
-            .language(Language::Chinese)
             .listen("127.0.0.1:0")
             .drain_delay(Duration::ZERO)
             .auth(auth.map(|file| AuthSource::File(file.to_owned())));

@@ -2,7 +2,7 @@
 
 use catena_app::module::{Examples, Values};
 
-use super::{command_lines, language};
+use super::command_lines;
 use crate::modules;
 
 /// The commands to try, indented, and the addresses of web pages. `examples` has the commands for
@@ -39,9 +39,6 @@ pub(crate) fn examples(
         examples.endpoints
     );
     examples.commands.push(registry);
-    if values.given("language").is_none() {
-        examples.pages.push(language::HINT.to_owned());
-    }
 
     format!(
         "{}\n{}\n",

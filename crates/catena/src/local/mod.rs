@@ -8,7 +8,6 @@
 mod commands;
 mod examples;
 mod flags;
-mod language;
 mod ports;
 mod settings;
 #[cfg(test)]

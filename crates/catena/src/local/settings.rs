@@ -5,8 +5,11 @@ use std::path::Path;
 
 use catena_app::module::{CONFIG_KEY_VARIABLE, Module, QUEUE_URL, Setting, Source, Values};
 
-use super::{language, ports};
-use crate::{modules, run::settings::all_settings};
+use super::ports;
+use crate::{
+    modules,
+    run::settings::{all_settings, apply_locale},
+};
 
 /// What a command starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +76,7 @@ impl Mode {
         started: &[&dyn Module],
     ) -> Values {
         let mut values = all_settings();
+        apply_locale(&mut values, variables);
         for module in modules::local() {
             let address = format!("127.0.0.1:{}", ports::default_port(*module));
             values.set_default(&ports::listen_setting(*module), &address);
@@ -92,9 +96,6 @@ impl Mode {
         let mut given = variables.iter().filter(|(_, text)| !text.is_empty());
         if !given.any(|(name, _)| name == "OTEL_TRACES_SAMPLER") {
             set("trace-sampling", "1");
-        }
-        if let Some(language) = language::of_locale(variables) {
-            set("language", language.tag());
         }
 
         if self == Self::Dev {

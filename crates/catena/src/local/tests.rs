@@ -67,19 +67,17 @@ fn documents_can_override_the_log_level_of_dev() {
 
 #[test]
 fn language_follows_the_locale() {
-    for (variables, language, has_hint) in [
-        ("", "zh", true),
-        ("LANG=C.UTF-8", "zh", true),
-        ("LANG=en_US.UTF-8 LC_ALL=POSIX", "zh", true),
-        ("LANG=en_US.UTF-8 LC_ALL=", "en", false),
-        ("LANG=de_DE@euro", "en", false),
-        ("LANG=en_US.UTF-8 LC_MESSAGES=zh_TW", "zh", false),
-        ("LANG=zh_CN.UTF-8 CATENA_LANGUAGE=en", "en", false),
+    for (variables, language) in [
+        ("", "en"),
+        ("LANG=C.UTF-8", "en"),
+        ("LANG=zh_CN.UTF-8 LC_ALL=POSIX", "en"),
+        ("LANG=zh_CN.UTF-8 LC_ALL=", "zh"),
+        ("LANG=de_DE@euro", "en"),
+        ("LANG=en_US.UTF-8 LC_MESSAGES=zh_TW", "zh"),
+        ("LANG=zh_CN.UTF-8 CATENA_LANGUAGE=en", "en"),
     ] {
         let values = values("", variables);
         assert_eq!(values.text("language"), language, "{variables}");
-        let printed = examples(Examples::default(), &values, |_| String::new());
-        assert_eq!(printed.contains("--language en"), has_hint, "{variables}");
     }
 }
 

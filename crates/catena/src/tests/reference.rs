@@ -110,7 +110,7 @@ An unknown flag or key is refused, and an unknown `CATENA_` environment variable
 source. A change of `ttl` in a document applies at the next start. [Forms of values](../services/configuration.md#forms-of-values) describes lists,
 booleans and repeated flags.
 
-`services`, `nacos`, `registry`, `secrets-id` and `enable-store-auth` are only for `catena run`, whose default language is `zh`; in your own programs it is `en`.
+`services`, `nacos`, `registry`, `secrets-id` and `enable-store-auth` are only for `catena run`. With a Chinese locale, its default language is `zh`.
 With `--registry embedded`, the flags of `catena server` work too, also as `ETCD_` environment variables and in the table `[member]`.
 ";
 

@@ -382,18 +382,18 @@ async fn validation_errors_name_each_field_in_the_requested_language() {
     for version in VERSIONS {
         let mut client = Client::connect(version, gateway.address()).await;
         let body = r#"{"name":"  ","email":"nobody","age":151}"#;
-        let zh = client.call("POST", "/users", Some(body)).await;
+        let headers = [
+            ("content-type", "application/json"),
+            ("accept-language", "zh-CN,en;q=0.5"),
+        ];
+        let zh = client.call_with("POST", "/users", &headers, body).await;
         let pairs = [("name", "not_blank"), ("email", "email"), ("age", "lte")];
         let pairs = pairs.map(|(field, rule)| (field.to_owned(), rule.to_owned()));
         assert_eq!(zh.details(), pairs);
         assert_eq!(zh.json()["details"][0]["message"], "用户名不能为空");
         assert_eq!(zh.json()["message"], "参数校验失败");
 
-        let headers = [
-            ("content-type", "application/json"),
-            ("accept-language", "en-GB,zh;q=0.5"),
-        ];
-        let en = client.call_with("POST", "/users", &headers, body).await;
+        let en = client.call("POST", "/users", Some(body)).await;
         assert_eq!(en.details(), pairs);
         assert_eq!(en.json()["details"][0]["message"], "name must not be blank");
         assert_eq!(en.json()["message"], "validation failed");

@@ -129,7 +129,7 @@ mod tests {
 
     /// A request in English.
     fn caller() -> Arc<RequestContext> {
-        let request = Request::builder().header("accept-language", "en");
+        let request = Request::builder().header("accept-language", "zh");
         RequestContext::new(&request.body(()).unwrap())
     }
 
@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(context.trace().id(), caller.trace().id());
         assert_eq!(context.trace().parent_id(), Some(caller.trace().span_id()));
         assert_ne!(context.trace().span_id(), caller.trace().span_id());
-        assert_eq!(language, Language::English);
+        assert_eq!(language, Language::Chinese);
         assert_counted(&registry, 200);
     }
 

@@ -123,7 +123,7 @@ mod tests {
         assert_eq!(response.status(), 500);
         let text = text(response).await;
         assert!(
-            text.contains(reasons::INTERNAL.zh) && !text.contains("hunter2"),
+            text.contains(reasons::INTERNAL.en) && !text.contains("hunter2"),
             "{text}"
         );
     }

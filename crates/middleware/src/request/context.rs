@@ -39,7 +39,8 @@ pub struct RequestContext {
     started: Instant,
     trace: Trace,
     span: Span,
-    language: Language,
+    /// The language that the client has asked for.
+    language: Option<Language>,
     route: OnceLock<Arc<str>>,
     /// The `Authorization` header that calls to other services pass on.
     authorization: OnceLock<HeaderValue>,
@@ -86,7 +87,7 @@ impl RequestContext {
             started: Instant::now(),
             trace: Trace::of(&span),
             span,
-            language: Language::of(request.headers()),
+            language: Language::requested(request.headers()),
             route: OnceLock::new(),
             authorization: OnceLock::new(),
             is_stale: AtomicBool::new(false),
@@ -110,9 +111,7 @@ impl RequestContext {
             started: Instant::now(),
             trace: Trace::of(&span),
             span,
-            language: caller
-                .as_ref()
-                .map_or_else(Language::of_process, |caller| caller.language),
+            language: caller.as_ref().and_then(|caller| caller.language),
             route: OnceLock::from(Arc::from(method)),
             authorization: caller_authorization,
             is_stale: AtomicBool::new(false),
@@ -189,7 +188,7 @@ impl RequestContext {
 
     /// The language of texts for people.
     pub fn language(&self) -> Language {
-        self.language
+        self.language.unwrap_or_else(Language::of_process)
     }
 
     /// The template of the route, once it is found: `/users/{id}`.
@@ -255,16 +254,16 @@ fn server_span(path: &str, headers: &HeaderMap, tracer: &Tracer) -> Span {
     }
 }
 
-/// Adds trace, language and authorization of the current request to an outgoing call. An
-/// `Authorization` that the call has already is kept.
+/// Adds the trace and the authorization of the current request to an outgoing call, and the language
+/// if the client has asked for one. The call keeps its own `Authorization` and `Accept-Language`.
 pub fn inject_headers(headers: &mut HeaderMap) {
     if let Some(context) = RequestContext::current() {
         context.trace.inject(headers);
-        let language = context.language.tag();
-        headers.insert(
-            http::header::ACCEPT_LANGUAGE,
-            HeaderValue::from_static(language),
-        );
+        if let Some(language) = context.language {
+            headers
+                .entry(http::header::ACCEPT_LANGUAGE)
+                .or_insert(HeaderValue::from_static(language.tag()));
+        }
         if let Some(authorization) = context.authorization.get() {
             headers
                 .entry(http::header::AUTHORIZATION)
@@ -273,5 +272,31 @@ pub fn inject_headers(headers: &mut HeaderMap) {
     } else if let Some(span) = Span::current().filter(|span| span.context().trace != 0) {
         // The handler of a message makes the call.
         Trace::of(&span).inject(headers);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_call_has_only_a_language_that_the_client_has_asked_for() {
+        for (accepted, expected) in [
+            (None, None),
+            (Some("fr"), None),
+            (Some("zh-CN"), Some("zh")),
+            (Some("en"), Some("en")),
+        ] {
+            let mut request = Request::builder();
+            if let Some(accepted) = accepted {
+                request = request.header("accept-language", accepted);
+            }
+            let context = RequestContext::new(&request.body(()).unwrap());
+
+            let mut headers = HeaderMap::new();
+            context.scope(async { inject_headers(&mut headers) }).await;
+            let sent = headers.get("accept-language");
+            assert_eq!(sent.map(|value| value.to_str().unwrap()), expected);
+        }
     }
 }

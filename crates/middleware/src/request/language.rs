@@ -7,30 +7,31 @@ use http::{HeaderMap, header};
 
 use crate::request::RequestContext;
 
-/// Whether the default of the process is English instead of Chinese.
-static DEFAULT_IS_ENGLISH: AtomicBool = AtomicBool::new(false);
+/// Whether the default of the process is Chinese instead of English.
+static DEFAULT_IS_CHINESE: AtomicBool = AtomicBool::new(false);
 
 /// A language that all texts are available in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Language {
+    /// `Accept-Language: zh`.
+    Chinese,
     /// The default, unless [`Language::set_default`] changes it.
     #[default]
-    Chinese,
-    /// `Accept-Language: en`.
     English,
 }
 
 impl Language {
     /// Sets the language of this process for requests that prefer none.
     pub fn set_default(language: Self) {
-        DEFAULT_IS_ENGLISH.store(language == Self::English, Ordering::Relaxed);
+        DEFAULT_IS_CHINESE.store(language == Self::Chinese, Ordering::Relaxed);
     }
 
     /// The language of this process for requests that prefer none.
     pub fn of_process() -> Self {
-        match DEFAULT_IS_ENGLISH.load(Ordering::Relaxed) {
-            true => Self::English,
-            false => Self::Chinese,
+        if DEFAULT_IS_CHINESE.load(Ordering::Relaxed) {
+            Self::Chinese
+        } else {
+            Self::English
         }
     }
 
@@ -39,21 +40,23 @@ impl Language {
         RequestContext::current().map_or_else(Self::of_process, |context| context.language())
     }
 
-    /// The language that `Accept-Language` prefers.
+    /// The language that `Accept-Language` prefers, or else the language of this process.
     pub fn of(headers: &HeaderMap) -> Self {
-        let Some(accepted) = headers.get(header::ACCEPT_LANGUAGE) else {
-            return Self::of_process();
-        };
+        Self::requested(headers).unwrap_or_else(Self::of_process)
+    }
 
-        let accepted = accepted.to_str().unwrap_or_default();
-        let mut best = (0, Self::of_process());
+    /// The language that `Accept-Language` prefers. `None` if the header accepts neither language,
+    /// or prefers `*`.
+    pub(crate) fn requested(headers: &HeaderMap) -> Option<Self> {
+        let accepted = headers.get(header::ACCEPT_LANGUAGE)?.to_str().ok()?;
+        let mut best = (0, None);
         for range in accepted.split(',') {
             let (tag, parameters) = range.split_once(';').unwrap_or((range, ""));
             let primary = tag.trim().split('-').next().unwrap_or_default();
             let language = match primary.to_ascii_lowercase().as_str() {
-                "zh" => Self::Chinese,
-                "en" => Self::English,
-                "*" => Self::of_process(),
+                "zh" => Some(Self::Chinese),
+                "en" => Some(Self::English),
+                "*" => None,
                 _ => continue,
             };
             let quality = quality(parameters);
@@ -100,20 +103,25 @@ mod tests {
         use Language::{Chinese, English};
 
         for (accepted, language) in [
-            ("", Chinese),
-            ("en", English),
-            ("EN-gb", English),
-            ("zh-CN,zh;q=0.9,en;q=0.8", Chinese),
-            ("en;q=0.7, zh;q=0.2", English),
-            ("fr, de;q=0.9", Chinese),
-            ("fr, en;q=0.1", English),
-            ("en;q=0", Chinese),
-            ("en;q=nonsense", Chinese),
-            ("*", Chinese),
+            ("", None),
+            ("en", Some(English)),
+            ("ZH-tw", Some(Chinese)),
+            ("zh-CN,zh;q=0.9,en;q=0.8", Some(Chinese)),
+            ("en;q=0.7, zh;q=0.2", Some(English)),
+            ("fr, de;q=0.9", None),
+            ("fr, zh;q=0.1", Some(Chinese)),
+            ("zh;q=0", None),
+            ("zh;q=nonsense", None),
+            ("*", None),
         ] {
             let mut headers = HeaderMap::new();
             headers.insert(header::ACCEPT_LANGUAGE, accepted.parse().unwrap());
-            assert_eq!(Language::of(&headers), language, "{accepted:?}");
+            assert_eq!(Language::requested(&headers), language, "{accepted:?}");
         }
+    }
+
+    #[test]
+    fn the_default_is_english() {
+        assert_eq!(Language::of(&HeaderMap::new()), Language::English);
     }
 }

@@ -82,6 +82,7 @@ mod tests {
     #[test]
     fn every_invalid_field_is_reported_once() {
         let mut checker = Checker::new();
+        checker.language = Language::Chinese;
         checker.text(&fields::NAME, Some("  "));
         checker.text(&fields::EMAIL, None);
         checker.integer(&fields::age(18), Some(17));

@@ -24,7 +24,7 @@ fn gateway_routes(url: &str) -> Value {
         {"path": "/default/{*rest}", "url": url},
         {
             "path": "/exact/{*rest}", "url": url, "preserve-host": true,
-            "decompress-requests": false, "compress-responses": false, "default-language": false,
+            "decompress-requests": false, "compress-responses": false,
         },
         {"path": "/prefix/{*rest}", "url": url, "rewrite": "/{*rest}"},
         {"path": "/base/{*rest}", "url": format!("{url}/v1")},

@@ -13,13 +13,12 @@ use crate::fixture::echo_service::Message;
 type Difference = fn(&Case, &mut Exchange, &Exchange);
 
 /// The differences, with their names in the documentation.
-pub(super) const DIFFERENCES: [(&str, Difference); 10] = [
+pub(super) const DIFFERENCES: [(&str, Difference); 9] = [
     ("trace", trace),
     ("identity", identity),
     ("proxy headers", proxy_headers),
     ("hop-by-hop", hop_by_hop),
     ("repeated headers", repeated_headers),
-    ("language", language),
     ("gzip in requests", gzip_in_requests),
     ("gzip in responses", gzip_in_responses),
     ("trailers", trailers),
@@ -74,12 +73,6 @@ fn repeated_headers(_case: &Case, expected: &mut Exchange, _found: &Exchange) {
         if expected.request.headers.remove(name).is_some() {
             expected.request.add(name, &joined);
         }
-    }
-}
-
-fn language(case: &Case, expected: &mut Exchange, _found: &Exchange) {
-    if !case.is_exact && !expected.request.headers.contains_key("accept-language") {
-        expected.request.add("accept-language", "zh");
     }
 }
 

@@ -9,7 +9,7 @@ pub(crate) mod outage;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use catena_app::{App, Language, Settings};
+use catena_app::{App, Settings};
 use catena_gateway::nacos::Server;
 use catena_registry::config::ConfigCenter;
 use framework::{NacosClient, http_request};
@@ -31,10 +31,7 @@ impl Gateway {
     }
 
     async fn start_with(fixture: &Fixture, settings: Settings) -> Result<Self> {
-        // The language applies to the whole process; this is the default of the library.
-        let settings = settings
-            .language(Language::Chinese)
-            .drain_delay(Duration::ZERO);
+        let settings = settings.drain_delay(Duration::ZERO);
         let app = App::with_store(fixture.kv.clone(), settings.namespace(fixture.namespace()))?;
         let server = Server::new(&app, ConfigCenter::new(app.kv()), vec!["gateway"]);
 

@@ -1,7 +1,7 @@
 //! The naming calls of Nacos' HTTP API: request by request, and with Nacos' own clients.
 
 use anyhow::{Context, Result, ensure};
-use catena_app::{App, Language, Settings};
+use catena_app::{App, Settings};
 use catena_client::{
     pb::TxnRequest,
     request::{self, Operation},
@@ -49,8 +49,7 @@ struct Gateway {
 
 impl Gateway {
     async fn start(fixture: &Fixture) -> Result<Self> {
-        // The language applies to the whole process; this is the default of the library.
-        let settings = Settings::new("gateway").language(Language::Chinese);
+        let settings = Settings::new("gateway");
         let app = App::with_store(fixture.kv.clone(), settings.namespace(fixture.namespace()))?;
         let routes = gateway(nacos::unguarded_naming_router(&app))?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;

@@ -1,7 +1,7 @@
 //! The command line of `catena run`, `catena doctor` and `catena config explain`.
 
 use catena_app::{
-    Language, Settings,
+    Settings,
     module::{self, Key, Setting, Values, parse},
 };
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -74,10 +74,7 @@ pub(super) struct Flags(pub(super) ArgMatches);
 
 /// The defaults of the process.
 pub(super) fn defaults() -> Settings {
-    // Error texts are in Chinese for clients that send no `Accept-Language`.
-    Settings::new("catena")
-        .language(Language::Chinese)
-        .with_queue()
+    Settings::new("catena").with_queue()
 }
 
 /// All settings apart from those of the member, with their defaults.

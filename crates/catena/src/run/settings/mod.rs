@@ -7,10 +7,12 @@
 
 mod addresses;
 mod flags;
+mod locale;
 mod state_dir;
 #[cfg(test)]
 mod tests;
 mod values;
 
 pub(crate) use flags::{RunOptions, all_settings};
+pub(crate) use locale::apply_locale;
 pub(crate) use values::{RunSettings, SettingValues, StoreSettings};

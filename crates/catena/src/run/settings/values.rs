@@ -77,9 +77,12 @@ impl SettingValues {
         }
     }
 
-    /// Reads the file that the command line names, then the variables, then the flags.
+    /// Reads the locale, the file that the command line names, the variables and the flags, in this
+    /// order.
     pub(crate) fn read(options: &RunOptions, variables: &[(String, String)]) -> Result<Self> {
         let mut this = Self::new(all_settings());
+        super::apply_locale(&mut this.values, variables);
+
         let arguments = options.services_or_file.iter().map(String::as_str);
         let (files, mut names): (Vec<&str>, Vec<&str>) =
             arguments.partition(|name| name.to_ascii_lowercase().ends_with(".toml"));

@@ -13,7 +13,7 @@
 //! | `proxy` | removed: CGI programs would take it for their own outgoing proxy (httpoxy) |
 //! | `expect` | removed: the gateway responds to it |
 //! | `traceparent`, `tracestate` | the span of the gateway |
-//! | `accept-language` | unchanged; if the client sends none, the language of the gateway's errors |
+//! | `accept-language` | unchanged; only a route with `default-language` adds a missing one |
 //! | all others | unchanged |
 //!
 //! A proxy in front of the gateway, such as nginx, also sends `x-forwarded-…`, `forwarded` or
@@ -28,6 +28,7 @@ use std::net::IpAddr;
 use axum::body::Body;
 use catena_app::Identity;
 use catena_middleware::{
+    Language,
     client_address::{connection_address, is_proxy_header},
     context::inject_headers,
     headers::{address_value, remove_named, strip_name_prefix},
@@ -85,7 +86,14 @@ pub(in crate::routing) fn for_service(
         join_values(headers, &header::COOKIE, b"; ");
     }
 
-    inject_context(headers, found.has_language, forwarding.default_language);
+    if found.has_language {
+        join_values(headers, &header::ACCEPT_LANGUAGE, b", ");
+    } else if forwarding.default_language {
+        let language = HeaderValue::from_static(Language::of_process().tag());
+        headers.insert(header::ACCEPT_LANGUAGE, language);
+    }
+
+    inject_headers(headers);
     if found.accepts_trailers || protocol == Protocol::Grpc {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     }
@@ -267,21 +275,6 @@ fn set_forwarded(
     }
 }
 
-/// Adds the trace and the verified token. `inject_headers` also sets the language of the gateway's
-/// errors, which must not replace the languages of the client.
-fn inject_context(headers: &mut HeaderMap, has_language: bool, adds_language: bool) {
-    let languages = has_language.then(|| {
-        join_values(headers, &header::ACCEPT_LANGUAGE, b", ");
-        headers.get(header::ACCEPT_LANGUAGE).cloned()
-    });
-    inject_headers(headers);
-    if let Some(languages) = languages.flatten() {
-        headers.insert(header::ACCEPT_LANGUAGE, languages);
-    } else if !adds_language {
-        headers.remove(header::ACCEPT_LANGUAGE);
-    }
-}
-
 fn peer_address(request: &Request<Body>) -> Option<IpAddr> {
     let address = connection_address(request.extensions())?;
     Some(address.ip().to_canonical())
@@ -385,6 +378,19 @@ mod tests {
         for name in names {
             assert!(!headers.contains_key(name), "{name}");
         }
+    }
+
+    #[test]
+    fn a_missing_language_is_added_only_if_the_route_says_so() {
+        assert!(!sent("127.0.0.1:1", &[]).contains_key("accept-language"));
+
+        let forwarding = Forwarding {
+            default_language: true,
+            ..Forwarding::default()
+        };
+        let mut request = Request::new(Body::empty());
+        for_service(&mut request, Protocol::Http, forwarding, None);
+        assert_eq!(request.headers()["accept-language"], "en");
     }
 
     #[test]

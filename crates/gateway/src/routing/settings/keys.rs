@@ -186,9 +186,9 @@ pub(super) struct Fields {
     pub(super) compress_responses: Option<bool>,
     /// Whether a request without `Accept-Language` gets the gateway's language.
     ///
-    /// Default: `true`
+    /// Default: `false`
     ///
-    /// Example: `{ path: /shop/**, service: shop, default-language: false }`
+    /// Example: `{ path: /shop/**, service: shop, default-language: true }`
     pub(super) default_language: Option<bool>,
     /// Whether only one region at a time serves the route. The other regions forward to it.
     ///

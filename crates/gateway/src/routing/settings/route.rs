@@ -209,7 +209,7 @@ impl Default for Forwarding {
             preserve_host: false,
             decompress_requests: true,
             compress_responses: true,
-            default_language: true,
+            default_language: false,
         }
     }
 }
