@@ -129,13 +129,6 @@ const NACOS: Key = Key::refused("nacos", |_| {
     ))
 });
 
-pub(crate) const NACOS_SEPARATE_GROUPS: TypedKey<bool> = Key::boolean(
-    "nacos-separate-groups",
-    "Keep the groups of Nacos clients apart from the settings of built-in services with the same \
-     name, such as order, also over HTTP",
-)
-.typed();
-
 /// The usual HTTP port of Nacos.
 pub(crate) const NACOS_PORT: u16 = 8848;
 
@@ -277,7 +270,7 @@ const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration(
 
 pub(crate) const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
 
-pub(crate) const SETTINGS: [Key; 32] = [
+pub(crate) const SETTINGS: [Key; 31] = [
     ADMIN_LISTEN,
     BUILT_IN,
     START_PAGE.key,
@@ -306,7 +299,6 @@ pub(crate) const SETTINGS: [Key; 32] = [
     UNREGISTERED_TIMEOUT.key,
     NACOS,
     NACOS_LISTEN,
-    NACOS_SEPARATE_GROUPS.key,
     REDIS.key,
     REGION.key,
     GLOBAL_ENDPOINTS.key,

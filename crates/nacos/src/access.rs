@@ -28,13 +28,13 @@ use catena_app::{
     Identity,
     auth::{Authenticator, RequestHosts, SCOPE_MISSING, TOKEN_MISSING},
 };
-use catena_config::{DocumentName, center::VerifiedAuthor};
+use catena_config::center::VerifiedAuthor;
 use catena_middleware::{admit::body, error::Error};
 use http::{HeaderMap, HeaderValue, Method, header, request::Parts};
 
 use crate::{
     error::Result,
-    groups::{RESERVED_PREFIX, is_built_in},
+    groups::RESERVED_PREFIX,
     login,
     naming::registry_namespace,
     params::{Params, namespace},
@@ -54,8 +54,6 @@ pub(crate) struct Guard {
     pub(crate) authenticator: Authenticator,
     /// The gateway's namespace.
     pub(crate) public: Arc<str>,
-    /// The names of the built-in services.
-    pub(crate) modules: Vec<&'static str>,
 }
 
 /// The names that one request may use.
@@ -66,7 +64,7 @@ pub(crate) enum Rights {
     All,
     /// All names, with this token.
     Account(Identity),
-    /// These namespaces, as the scopes name them, without the data of built-in services.
+    /// These namespaces, as the scopes name them, without the registrations of built-in services.
     Namespaces(Arc<Guard>, Vec<String>, Identity),
 }
 
@@ -131,17 +129,6 @@ impl Rights {
             Self::All => None,
             Self::Account(identity) | Self::Namespaces(_, _, identity) => {
                 Some(VerifiedAuthor::Account(identity.user_id().to_owned()))
-            }
-        }
-    }
-
-    pub(crate) fn check_document(&self, name: &DocumentName) -> Result<()> {
-        match self {
-            Self::Namespaces(guard, ..) if is_built_in(name.app().app(), &guard.modules) => {
-                Err(reserved(name.app().app()))
-            }
-            Self::All | Self::Account(_) | Self::Namespaces(..) => {
-                self.check_documents(name.app().ns())
             }
         }
     }

@@ -3,7 +3,7 @@
 //! | group | application |
 //! |---|---|
 //! | `DEFAULT_GROUP` | `default_group`, where version 0.1.0 stored its documents |
-//! | a [built-in](is_built_in) name, such as `order` | `nacos.order`; in versions 1 and 2 of the HTTP API, only with `--gateway-nacos-separate-groups` |
+//! | a [built-in](is_built_in) name, such as `order` | `nacos.order` |
 //! | any other | the same name |
 
 use catena_config::SHARED;
@@ -20,30 +20,25 @@ const NAMESAKE_PREFIX: &str = "nacos.";
 
 /// Whether Catena's own programs read the documents of an application. They can contain keys and
 /// access rules. `modules` are the names of the built-in services.
-pub(crate) fn is_built_in(application: &str, modules: &[&str]) -> bool {
+fn is_built_in(application: &str, modules: &[&str]) -> bool {
     let name = application.split('@').next().unwrap_or_default();
     ["auth", "catena", SHARED].contains(&name)
         || name.starts_with(RESERVED_PREFIX)
         || modules.contains(&name)
 }
 
-/// The application of a group in an HTTP request.
-pub(crate) fn http_application(group: &str) -> &str {
-    match group {
-        DEFAULT_GROUP => DEFAULT_APP,
-        other => other,
-    }
-}
-
-/// The application of a group over gRPC and in archives.
+/// The application of a group. It is never a built-in one.
 pub fn application(group: &str, modules: &[&str]) -> String {
-    match is_built_in(group, modules) {
-        true => format!("{NAMESAKE_PREFIX}{group}"),
-        false => http_application(group).to_owned(),
+    if group == DEFAULT_GROUP {
+        DEFAULT_APP.to_owned()
+    } else if is_built_in(group, modules) {
+        format!("{NAMESAKE_PREFIX}{group}")
+    } else {
+        group.to_owned()
     }
 }
 
-/// The group of an application, over gRPC and in archives. `None` if no group leads to it.
+/// The group of an application. `None` if no group leads to it.
 pub fn group<'a>(name: &'a str, modules: &[&str]) -> Option<&'a str> {
     let namesake = name.strip_prefix(NAMESAKE_PREFIX);
     let namesake = namesake.filter(|group| is_built_in(group, modules));

@@ -16,7 +16,7 @@ use crate::{
     config::Nacos,
     error::Result,
     naming::registry_namespace,
-    params::{Params, namespace, refused},
+    params::{Params, namespace, refused, tenant_namespace},
     records::{self, NAMESPACES},
     routes::{
         CHECK_NAMESPACE, DELETE_NAMESPACE, LIST_NAMESPACES, READ_NAMESPACE, Serve, WRITE_NAMESPACE,
@@ -135,8 +135,8 @@ fn take_id(app: &App, params: &mut Params, default: &str) -> Result<String> {
     AppName::new(id, SHARED)?;
     params
         .rights
-        .check_documents(namespace(app.namespace(), id))?;
-    Ok(if id == app.namespace() { PUBLIC } else { id }.to_owned())
+        .check_documents(tenant_namespace(app.namespace(), id)?)?;
+    Ok(id.to_owned())
 }
 
 async fn find(app: &App, id: &str) -> Result<Option<(String, Record)>> {

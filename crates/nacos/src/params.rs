@@ -18,16 +18,37 @@ use crate::{
     config::Nacos,
     error::{ApiError, Result},
     form::Form,
-    groups::{application, group, http_application},
+    groups::{application, group},
+    namespaces::PUBLIC,
     version::Version,
 };
 
-/// The namespace with the documents of a tenant. `public` is the gateway's namespace.
+/// The namespace that a scope or the console names. `public` is the gateway's namespace.
 pub fn namespace<'a>(public: &'a str, tenant: &'a str) -> &'a str {
     match tenant {
         "" | "public" => public,
         other => other,
     }
+}
+
+/// The namespace with the documents of a request's tenant. `public` is the gateway's namespace.
+pub(crate) fn tenant_namespace<'a>(public: &'a str, tenant: &'a str) -> Result<&'a str> {
+    let namespace = namespace(public, tenant);
+    refuse_second_name(public, tenant, namespace)?;
+    Ok(namespace)
+}
+
+/// Fails if a request reaches the gateway's namespace by a name other than `public`. Clients expect
+/// each name to have its own documents and instances.
+pub(crate) fn refuse_second_name(public: &str, name: &str, namespace: &str) -> Result<()> {
+    if namespace != public || ["", PUBLIC].contains(&name) {
+        return Ok(());
+    }
+    let message = format!(
+        "the namespace {name} is the gateway's own, which clients of Nacos must call {PUBLIC}: \
+         use {PUBLIC}, or another namespace"
+    );
+    Err(Error::new(400, "BAD_NAME", message).into())
 }
 
 /// Parameters that change what a request of Nacos does, and are not supported. A request with one
@@ -166,39 +187,24 @@ impl Params {
         }
         let doc = self.take_required("dataId")?;
         let group = self.take_required(self.version.name("group", "groupName"))?;
-        let name = nacos.document(self.version, &doc, &group, &self.take_tenant())?;
-        self.rights.check_document(&name)?;
+        let name = nacos.document(&doc, &group, &self.take_tenant())?;
+        self.rights.check_documents(name.app().ns())?;
         Ok(name)
     }
 }
 
 impl Nacos {
-    /// The document for a data id, a group and a tenant in an HTTP request.
-    pub(super) fn document(
-        &self,
-        version: Version,
-        doc: &str,
-        group: &str,
-        tenant: &str,
-    ) -> Result<DocumentName> {
-        let application = match self.separates_groups || version == Version::V3 {
-            true => &application(group, &self.modules),
-            false => http_application(group),
-        };
-        Ok(DocumentName::new(
-            namespace(&self.public, tenant),
-            application,
-            doc,
-        )?)
+    /// The document for a data id, a group and a tenant.
+    pub(crate) fn document(&self, doc: &str, group: &str, tenant: &str) -> Result<DocumentName> {
+        let namespace = tenant_namespace(&self.public, tenant)?;
+        let application = application(group, &self.modules);
+        Ok(DocumentName::new(namespace, &application, doc)?)
     }
 
-    /// The group with which an HTTP request reaches a document.
-    pub(super) fn group<'a>(&self, version: Version, name: &'a DocumentName) -> &'a str {
-        let own = name.app().app();
-        let is_usable = |group: &&str| {
-            self.separates_groups || version == Version::V3 || http_application(group) == own
-        };
-        group(own, &self.modules).filter(is_usable).unwrap_or(own)
+    /// The group with which a request reaches a document.
+    pub(super) fn group<'a>(&self, name: &'a DocumentName) -> &'a str {
+        let application = name.app().app();
+        group(application, &self.modules).unwrap_or(application)
     }
 }
 
@@ -230,6 +236,24 @@ mod tests {
                 .await
                 .and_then(|mut it| it.take_optional("a"));
             assert_eq!(value.as_deref(), expected, "{body}");
+        }
+    }
+
+    #[test]
+    fn the_namespace_of_the_gateway_has_only_the_name_public() {
+        for (own, tenant, expected) in [
+            ("default", "", Some("default")),
+            ("default", "public", Some("default")),
+            ("default", "default", None),
+            ("default", "dev", Some("dev")),
+            ("public", "public", Some("public")),
+            ("public", "default", Some("default")),
+        ] {
+            assert_eq!(
+                tenant_namespace(own, tenant).ok(),
+                expected,
+                "{own} {tenant}"
+            );
         }
     }
 

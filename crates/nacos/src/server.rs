@@ -25,12 +25,11 @@ pub struct Server {
 }
 
 impl Server {
-    /// `modules` are the names of the built-in services, whose documents only administrators may use.
+    /// `modules` are the names of the built-in services, whose documents no group reaches.
     pub fn new(app: &App, center: ConfigCenter, modules: Vec<&'static str>) -> Self {
         let guard = app.authenticator().map(|authenticator| Guard {
             authenticator,
             public: app.namespace().into(),
-            modules: modules.clone(),
         });
         Self {
             app: app.clone(),
@@ -38,13 +37,6 @@ impl Server {
             naming: Naming::new(app),
             guard: guard.map(Arc::new),
         }
-    }
-
-    /// Whether a group with the name of a built-in service has a team's documents in all versions of the HTTP API.
-    #[must_use]
-    pub fn separate_groups(mut self, separates: bool) -> Self {
-        self.documents.separates_groups = separates;
-        self
     }
 
     /// Starts the health checks of persistent instances, and the expiry of operators' changes.

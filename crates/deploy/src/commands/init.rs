@@ -67,7 +67,6 @@ impl System {
         }
         if self.nacos {
             settings.set("nacos", true);
-            settings.set("gateway.nacos-separate-groups", true);
         }
         if let (Some(url), Some(recipient)) = (&self.backup_bucket, recipient) {
             ensure!(

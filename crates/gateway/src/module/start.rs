@@ -25,8 +25,7 @@ use crate::{
     readiness,
     routing::{StartPage, holes::Monitor},
     settings::{
-        CALL_TIMEOUT, NACOS_SEPARATE_GROUPS, REGION, START_PAGE, connection_limits, head_limits,
-        limits, route_options,
+        CALL_TIMEOUT, REGION, START_PAGE, connection_limits, head_limits, limits, route_options,
     },
 };
 
@@ -70,8 +69,7 @@ pub(super) async fn start(context: &Context<'_>) -> Result<RunningService, Start
     let center = catena_app::module::config_center(app.kv(), context.modules(), Some(app));
     let holes = Monitor::start(context, center.clone());
     let modules = context.modules().iter().map(|module| module.name());
-    let nacos = nacos::Server::new(app, center.clone(), modules.collect())
-        .separate_groups(settings.get(&NACOS_SEPARATE_GROUPS));
+    let nacos = nacos::Server::new(app, center.clone(), modules.collect());
     let routes = own_routes(context, &features)?;
     let admin = admin::definition(app, center, &features)
         .listen(&admin::address(context.values()), admin::LISTEN_FLAG)

@@ -22,7 +22,6 @@ use super::{
 };
 use crate::{
     error::Result,
-    groups::is_built_in,
     params::{Params, refused},
     version::{NOT_FOUND, Version},
 };
@@ -66,12 +65,6 @@ pub(super) async fn get(
 pub(super) async fn publish(State(nacos): State<Nacos>, mut params: Params) -> Result<Response> {
     let (name, version) = (params.document(&nacos)?, params.version);
     nacos.publish(&name, Publication::take(params)?).await?;
-    if is_built_in(name.app().app(), &nacos.modules) {
-        tracing::warn!(
-            document = %name,
-            "a client of Nacos has published settings of a built-in service, which clients over gRPC do not read; for a group of your own with this name, set --gateway-nacos-separate-groups"
-        );
-    }
     Ok(version.reply(true.into()))
 }
 
@@ -126,10 +119,10 @@ impl Publication {
 
 impl Nacos {
     pub(crate) async fn publish(&self, name: &DocumentName, request: Publication) -> Result<()> {
-        let mut center = self.center.acting_as(request.verified_author);
-        if !is_built_in(name.app().app(), &self.modules) {
-            center = center.for_other_programs(request.attributes);
-        }
+        let center = self
+            .center
+            .acting_as(request.verified_author)
+            .for_other_programs(request.attributes);
 
         let format = request
             .kind

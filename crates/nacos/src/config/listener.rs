@@ -33,7 +33,6 @@ use super::{client::Client, headers::url_encode, router::Nacos};
 use crate::{
     error::Result,
     params::{Params, refused},
-    version::Version,
 };
 
 const FIELD_END: char = '\u{2}';
@@ -77,7 +76,7 @@ pub(super) async fn listen(
 ) -> Result<Response> {
     let documents = parse(&nacos, &params.take_required("Listening-Configs")?)?;
     for document in &documents {
-        params.rights.check_document(&document.name)?;
+        params.rights.check_documents(document.name.app().ns())?;
     }
 
     let wait = wait_time(&headers)?;
@@ -144,7 +143,7 @@ fn parse(nacos: &Nacos, text: &str) -> Result<Vec<ClientDocument>> {
         };
 
         // No document can have an invalid name. As in Nacos, the response is about the others.
-        let Ok(name) = nacos.document(Version::V1, doc, group, tenant) else {
+        let Ok(name) = nacos.document(doc, group, tenant) else {
             continue;
         };
 

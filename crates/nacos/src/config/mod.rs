@@ -2,7 +2,7 @@
 //!
 //! | Nacos | here |
 //! |---|---|
-//! | namespace (tenant) | namespace; if empty or `public`, the gateway's own namespace |
+//! | namespace (tenant) | namespace; if empty or `public`, the gateway's own namespace, whose real name is refused |
 //! | group | application; see `groups` |
 //! | data id | document |
 //! | parameter `type` | format; for `text`, the extension of the data id decides |

@@ -37,8 +37,6 @@ pub(crate) struct Nacos {
     pub(crate) public: Arc<str>,
     /// The names of the built-in services.
     pub(crate) modules: Arc<[&'static str]>,
-    /// See [`Server::separate_groups`](crate::Server::separate_groups).
-    pub(crate) separates_groups: bool,
     pub(super) waiting: Arc<Semaphore>,
     pub(super) closing: CancellationToken,
 }
@@ -57,7 +55,6 @@ impl Nacos {
     ) -> Self {
         Self {
             modules: modules.into(),
-            separates_groups: false,
             center,
             public: namespace.into(),
             waiting: Arc::new(Semaphore::new(WAITING_MAX)),

@@ -21,7 +21,7 @@ use crate::{
     groups::group,
     namespaces::PUBLIC,
     page::Page,
-    params::{Params, namespace, refused},
+    params::{Params, refused, tenant_namespace},
     version::{NOT_FOUND, Version, with},
 };
 
@@ -129,7 +129,7 @@ impl Found {
         let given = |text| Some(text).filter(|text: &&String| !text.is_empty());
         json!({
             "id": id(name), "dataId": name.doc(),
-            version.name("group", "groupName"): nacos.group(version, name),
+            version.name("group", "groupName"): nacos.group(name),
             version.name("tenant", "namespaceId"): tenant,
             "content": String::from_utf8_lossy(content), "md5": md5(content), "type": self.kind(), "encryptedDataKey": "",
             "createTime": meta.at_ms, "modifyTime": meta.at_ms, "createUser": given(&meta.author), "createIp": "",
@@ -159,13 +159,13 @@ impl Nacos {
     /// The names of the documents that a request selects.
     pub(super) async fn select(&self, params: &mut Params) -> Result<Vec<DocumentName>> {
         let query = Query::take(params);
-        let namespace = namespace(&self.public, &query.tenant);
+        let namespace = tenant_namespace(&self.public, &query.tenant)?;
         params.rights.check_documents(namespace)?;
 
         let mut names = Vec::new();
         for name in self.names(namespace).await? {
             if is_like(name.doc(), &query.doc)
-                && is_like(self.group(params.version, &name), &query.group)
+                && is_like(self.group(&name), &query.group)
                 && is_in(&id(&name), &query.ids)
                 && (query.has_only_names()
                     || self

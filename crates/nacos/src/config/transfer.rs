@@ -14,7 +14,7 @@ use super::Nacos;
 use crate::{
     archive::{self, Document},
     error::Result,
-    params::{Params, namespace, refused},
+    params::{Params, refused, tenant_namespace},
 };
 
 pub(super) async fn export(State(nacos): State<Nacos>, mut params: Params) -> Result<Response> {
@@ -46,7 +46,7 @@ pub(super) async fn import(State(nacos): State<Nacos>, mut params: Params) -> Re
         .take_any(&["namespace", "namespaceId", "tenant"])
         .unwrap_or_default();
     let (namespace, modules) = (
-        namespace(&nacos.public, &tenant).to_owned(),
+        tenant_namespace(&nacos.public, &tenant)?.to_owned(),
         nacos.modules.clone(),
     );
     params.rights.check_documents(&namespace)?;
@@ -80,7 +80,7 @@ pub(super) async fn import(State(nacos): State<Nacos>, mut params: Params) -> Re
         attributes,
     } in documents
     {
-        let mut item = json!({"dataId": name.doc(), "group": nacos.group(params.version, &name)});
+        let mut item = json!({"dataId": name.doc(), "group": nacos.group(&name)});
         if has_aborted {
             skipped.push(item);
             continue;

@@ -29,8 +29,8 @@ use crate::{
     config::{Audience, Client, Publication, Versions, attributes},
     error::Result,
     feed::Feed,
-    groups::{DEFAULT_GROUP, application},
-    params::{namespace, refused},
+    groups::DEFAULT_GROUP,
+    params::refused,
     routes::{DELETE_CONFIG, LISTEN_TO_CONFIGS, PUBLISH_CONFIG, READ_CONFIG},
 };
 
@@ -65,17 +65,12 @@ impl Document {
         } else {
             group
         };
-        let ns = namespace(&call.state.documents.public, tenant);
-        Ok(DocumentName::new(
-            ns,
-            &application(group, &call.state.documents.modules),
-            doc,
-        )?)
+        call.state.documents.document(doc, group, tenant)
     }
 
     fn permitted_name(&self, call: &Call<'_>, rights: &Rights) -> Result<DocumentName> {
         let name = self.name(call)?;
-        rights.check_document(&name)?;
+        rights.check_documents(name.app().ns())?;
         Ok(name)
     }
 }
@@ -207,7 +202,7 @@ pub(super) async fn listen(call: &Call<'_>) -> Result<Fields> {
             continue;
         }
 
-        rights.check_document(&name)?;
+        rights.check_documents(name.app().ns())?;
         let md5: String = md5
             .unwrap_or_default()
             .chars()

@@ -21,7 +21,7 @@ use crate::{
     config::md5,
     error::Result,
     groups::DEFAULT_GROUP,
-    params::{Params, refused},
+    params::{Params, refuse_second_name, refused},
 };
 
 /// Separates the group from the name of a service.
@@ -151,6 +151,7 @@ impl Naming {
     /// The namespace in the registry, if the request may use it.
     pub(crate) fn namespace(&self, name: &str, rights: &Rights) -> Result<String> {
         let namespace = registry_namespace(self.app.namespace(), name)?;
+        refuse_second_name(self.app.namespace(), name, &namespace)?;
         rights.check_registry(&namespace)?;
         Ok(namespace)
     }

@@ -188,7 +188,7 @@ async fn scopes_limit_accounts_to_a_namespace_and_to_reading(fixture: &Fixture) 
         ("GET", "/v1/ns/service/list?pageNo=1", &writer, 403),
         ("GET", "/v1/ns/service/list?pageNo=1", &reader, 200),
         ("GET", "/v1/cs/configs?group=SHOP&dataId=a", &writer, 403),
-        ("GET", "/v1/cs/configs?group=auth&dataId=a", &reader, 403),
+        ("GET", "/v1/cs/configs?group=auth&dataId=a", &reader, 404),
         ("POST", listen, &writer, 403),
         ("GET", "/v1/cs/configs?search=blur", &writer, 403),
         ("GET", "/v1/cs/configs?export=true", &writer, 403),
@@ -196,7 +196,7 @@ async fn scopes_limit_accounts_to_a_namespace_and_to_reading(fixture: &Fixture) 
         (
             "GET",
             "/v2/cs/history/list?group=auth&dataId=a",
-            &reader,
+            &writer,
             403,
         ),
         ("GET", "/prometheus/namespaceId/public?", &writer, 403),

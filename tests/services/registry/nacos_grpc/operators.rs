@@ -17,6 +17,8 @@ use crate::fixture::{Case, Fixture, case};
 
 pub(crate) const CASES: &[Case] = &[
     case!(documents_are_stored_unchanged),
+    case!(groups_never_reach_built_in_applications),
+    case!(namespace_of_the_gateway_is_only_called_public),
     case!(large_documents_keep_their_history),
     case!(tools_find_what_they_look_for),
     case!(consumers_are_listed_but_get_no_requests),
@@ -74,32 +76,80 @@ async fn documents_are_stored_unchanged(fixture: &Fixture) -> Result<()> {
     );
     center.rollback(&name, 1, "", ExpectedVersion::Any).await?;
     ensure!(center.diff(&name, 3, 4).await?.len() == 1);
+    Ok(())
+}
 
-    // Only in version 3 is `gateway` a team's group without the setting.
-    let built_in = "/v1/cs/configs?dataId=a.yaml&group=gateway&content=a:+";
-    ensure!(gateway.send("POST", &format!("{built_in}%5B")).await?.0 == 422);
-    gateway
-        .succeeds("POST", &format!("{built_in}hidden"))
+async fn groups_never_reach_built_in_applications(fixture: &Fixture) -> Result<()> {
+    let gateway = Gateway::start(fixture).await?;
+    let client = gateway.connect().await?;
+    let center = ConfigCenter::new(gateway.app.kv());
+    let built_in = DocumentName::new(fixture.namespace(), "gateway", "a.yaml")?;
+    let settings = Change {
+        content: "a: hidden".into(),
+        ..Change::default()
+    };
+    center
+        .publish(&built_in, settings, ExpectedVersion::Any)
         .await?;
-    gateway
-        .succeeds(
-            "POST",
-            "/v3/admin/cs/config?dataId=a.yaml&groupName=gateway&content=own&type=xml",
-        )
-        .await?;
+
+    for (path, content) in [
+        ("/v1/cs/configs?group=gateway", "one"),
+        ("/v2/cs/config?group=gateway", "two"),
+        ("/v3/admin/cs/config?groupName=gateway", "three"),
+    ] {
+        let path = format!("{path}&dataId=a.yaml&type=xml&content={content}");
+        gateway.succeeds("POST", &path).await?;
+
+        let over_http = gateway
+            .succeeds("GET", "/v1/cs/configs?dataId=a.yaml&group=gateway")
+            .await?;
+        ensure!(over_http == content, "{path}: {over_http}");
+    }
+
     let own = client
         .ok("ConfigQuery", document(json!({"group": "gateway"})))
         .await?;
     ensure!(
-        own["content"] == "own" && own["contentType"] == "xml",
+        own["content"] == "three" && own["contentType"] == "xml",
         "{own}"
     );
     let found = gateway
         .succeeds("GET", "/v1/cs/configs?search=blur")
         .await?;
     ensure!(
-        found.contains("nacos.gateway") && !found.contains("hidden"),
+        found.contains(r#""group":"gateway""#) && !found.contains("hidden"),
         "{found}"
+    );
+    ensure!(center.get(&built_in).await?.revision.content == "a: hidden");
+    Ok(())
+}
+
+async fn namespace_of_the_gateway_is_only_called_public(fixture: &Fixture) -> Result<()> {
+    let gateway = Gateway::start(fixture).await?;
+    let own = fixture.namespace();
+    for (method, path) in [
+        ("POST", "/v1/cs/configs?dataId=a&group=G&content=a&tenant="),
+        ("GET", "/v1/cs/configs?dataId=a&group=G&tenant="),
+        ("GET", "/v1/cs/configs?search=blur&tenant="),
+        ("GET", "/v1/ns/instance/list?serviceName=shop&namespaceId="),
+        (
+            "POST",
+            "/v3/admin/core/namespace?namespaceName=a&namespaceId=",
+        ),
+    ] {
+        let (status, body) = gateway.send(method, &format!("{path}{own}")).await?;
+        ensure!(
+            status == 400 && body.contains("must call public"),
+            "{method} {path}: {status} {body}"
+        );
+    }
+
+    let client = gateway.connect().await?;
+    let publication = document(json!({"tenant": own, "content": "a: 1"}));
+    let response = client.call("ConfigPublish", publication).await?;
+    ensure!(
+        response.to_string().contains("must call public"),
+        "{response}"
     );
     Ok(())
 }

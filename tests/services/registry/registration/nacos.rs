@@ -231,6 +231,10 @@ async fn requests_that_cannot_work_are_refused(fixture: &Fixture) -> Result<()> 
         ("serviceName=shop&ip=a/b&port=1".to_owned(), "ip must be"),
         ("serviceName=shop&ip=a&port=-1".to_owned(), "port must be"),
         (format!("{SHOP}&namespaceId=a/b"), "BAD_NAME"),
+        (
+            format!("{SHOP}&namespaceId={}", fixture.namespace()),
+            "must call public",
+        ),
         (format!("{SHOP}&weight=10001"), "from 0 to 10000"),
         (format!("{SHOP}&enabled=maybe"), "true or false"),
         (format!("{SHOP}&metadata=secure=maybe"), "true or false"),
@@ -289,7 +293,7 @@ async fn nacos_client_for_java_registers_and_lists(fixture: &Fixture) -> Result<
 async fn register_and_list(fixture: &Fixture, program: Tool) -> Result<()> {
     let gateway = Gateway::start(fixture).await?;
     let dir = tempfile::tempdir()?;
-    let client = Client::start(&program, &gateway.address, fixture.namespace(), dir.path())?;
+    let client = Client::start(&program, &gateway.address, "public", dir.path())?;
     let wait_for_count = async |count: &str| {
         wait_until(
             &format!("the client lists {count}"),
