@@ -1,15 +1,12 @@
 //! Replaces `servers.rs` in builds without the feature `database-servers`.
 
-use super::{OpenError, open::UnusedParameters, pools::Pools};
+use super::{OpenError, pools::Pools};
 
-pub(super) async fn open_mysql(_url: &str, _unused: UnusedParameters) -> Result<Pools, OpenError> {
+pub(super) async fn open_mysql(_url: &str) -> Result<Pools, OpenError> {
     Err(not_included("MySQL and MariaDB"))
 }
 
-pub(super) async fn open_postgres(
-    _url: &str,
-    _unused: UnusedParameters,
-) -> Result<Pools, OpenError> {
+pub(super) async fn open_postgres(_url: &str) -> Result<Pools, OpenError> {
     Err(not_included("PostgreSQL"))
 }
 

@@ -68,14 +68,6 @@ impl OpenError {
     }
 }
 
-/// What happens if the URL of a server has a parameter without effect.
-#[derive(Clone, Copy)]
-pub(crate) enum UnusedParameters {
-    Refuse,
-    /// For the user service, whose earlier releases accept such URLs.
-    Warn,
-}
-
 /// The kind of database that a URL selects.
 enum Kind<'a> {
     Sqlite,
@@ -119,16 +111,13 @@ impl Database {
     /// Opens a database without creating any table.
     #[doc(hidden)]
     pub async fn open_unchanged(url: &str) -> Result<Self, OpenError> {
-        Ok(Self::new(
-            Self::open_pools(url, UnusedParameters::Warn).await?,
-            "",
-        ))
+        Ok(Self::new(Self::open_pools(url).await?, ""))
     }
 
     /// Opens an SQL database for [`connect`](Self::connect).
     pub(crate) async fn open_for(url: &str, owner: &'static str) -> Result<Self, OpenError> {
         Self::check_sql_url(url)?;
-        let pools = Self::open_pools(url, UnusedParameters::Refuse).await?;
+        let pools = Self::open_pools(url).await?;
         Ok(Self::new(pools, owner))
     }
 
@@ -146,12 +135,12 @@ impl Database {
             .ok_or_else(|| OpenError::configuration(text))
     }
 
-    fn open_pools(url: &str, unused: UnusedParameters) -> BoxFuture<'_, Result<Pools, OpenError>> {
+    fn open_pools(url: &str) -> BoxFuture<'_, Result<Pools, OpenError>> {
         Box::pin(async move {
             Ok(match Kind::of(url)? {
                 Kind::Sqlite => open_sqlite(url).await?,
-                Kind::MySql(rest) => servers::open_mysql(&format!("mysql:{rest}"), unused).await?,
-                Kind::Postgres => servers::open_postgres(url, unused).await?,
+                Kind::MySql(rest) => servers::open_mysql(&format!("mysql:{rest}")).await?,
+                Kind::Postgres => servers::open_postgres(url).await?,
                 Kind::Store => {
                     let text = "`store:` needs a store: open the service with `open_in`";
                     return Err(OpenError::configuration(text));

@@ -27,7 +27,7 @@ use super::{
 use crate::{
     OpenError,
     error::accepts_no_connection,
-    open::{CONNECTIONS_MAX, UnusedParameters},
+    open::CONNECTIONS_MAX,
     pools::{ACQUIRE_TIMEOUT, IDLE_LIMIT, Pools, START_TIMEOUT, STATEMENT_LIMIT},
 };
 
@@ -86,8 +86,8 @@ fn pool<DB: sqlx::Database>(
     Ok(options.max_connections(size).acquire_timeout(START_TIMEOUT))
 }
 
-pub(crate) async fn open_mysql(url: &str, unused: UnusedParameters) -> Result<Pools, OpenError> {
-    let url = ServerUrl::parse(url, MYSQL, unused)?;
+pub(crate) async fn open_mysql(url: &str) -> Result<Pools, OpenError> {
+    let url = ServerUrl::parse(url, MYSQL)?;
     let options = MySqlConnectOptions::from_url(&url.url)?.disable_statement_logging();
     let tunnel = Tunnel::start(Target::mysql(&url, &options)?, "").map_err(sqlx::Error::Io)?;
     let options = options
@@ -145,8 +145,8 @@ pub(crate) async fn open_mysql(url: &str, unused: UnusedParameters) -> Result<Po
     ))
 }
 
-pub(crate) async fn open_postgres(url: &str, unused: UnusedParameters) -> Result<Pools, OpenError> {
-    let url = ServerUrl::parse(url, POSTGRES, unused)?;
+pub(crate) async fn open_postgres(url: &str) -> Result<Pools, OpenError> {
+    let url = ServerUrl::parse(url, POSTGRES)?;
     let options = PgConnectOptions::from_url(&url.url)?.disable_statement_logging();
     let target = Target::postgres(&url, &options)?;
     let (hosts, suffix) = (

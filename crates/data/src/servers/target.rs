@@ -72,15 +72,16 @@ impl Address {
 
 impl Target {
     pub(super) fn mysql(url: &ServerUrl, options: &MySqlConnectOptions) -> Result<Self, OpenError> {
-        let [mut authorities, certificate, key] =
+        let [authorities, certificate, key] =
             ["ssl-ca", "ssl-cert", "ssl-key"].map(|name| url.get(name).map(str::to_owned));
         let mode = match url.get("ssl-mode") {
             Some(mode) => Mode::parse(mode, Mode::MYSQL)?,
             None if authorities.is_some() => Mode::VerifyCa,
             None => Mode::Prefer,
         };
-        if mode < Mode::VerifyCa && authorities.take().is_some() {
-            url.report("ssl-ca has no effect: set ssl-mode=verify_identity".to_owned())?;
+        if mode < Mode::VerifyCa && authorities.is_some() {
+            let text = "ssl-ca has no effect: set ssl-mode=verify_identity";
+            return Err(OpenError::configuration(text));
         }
 
         let mut address = Address::tcp(options.get_host(), options.get_port());
@@ -102,14 +103,16 @@ impl Target {
             if let Some(value) = url.get(name)
                 && !supported.iter().any(|it| it.eq_ignore_ascii_case(value))
             {
-                url.report(format!("{name} can only be {}", supported.join(" or ")))?;
+                let text = format!("{name} can only be {}", supported.join(" or "));
+                return Err(OpenError::configuration(text));
             }
         }
 
         let attributes = setting(url, "target_session_attrs", "PGTARGETSESSIONATTRS");
         let needs_writer = matches!(attributes.as_deref(), Some("read-write" | "primary"));
         if !needs_writer && attributes.is_some_and(|value| value != "any") {
-            url.report("target_session_attrs can only be any, read-write or primary".to_owned())?;
+            let text = "target_session_attrs can only be any, read-write or primary";
+            return Err(OpenError::configuration(text));
         }
 
         let addresses = postgres_addresses(url, options)?;
@@ -181,7 +184,8 @@ fn postgres_tls(url: &ServerUrl) -> Result<Tls, OpenError> {
     }
 
     if mode == Mode::Disable && url.get("sslrootcert").is_some() {
-        url.report("sslrootcert has no effect: set sslmode=verify-full".to_owned())?;
+        let text = "sslrootcert has no effect: set sslmode=verify-full";
+        return Err(OpenError::configuration(text));
     }
 
     let certificate = file("sslcert", "PGSSLCERT", "postgresql.crt");

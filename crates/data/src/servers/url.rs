@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use url::{Position, Url, form_urlencoded};
 
-use crate::{OpenError, open::UnusedParameters};
+use crate::OpenError;
 
 /// The parameters of one kind of server. `|` separates the spellings of a parameter.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,18 +34,13 @@ pub(super) struct ServerUrl {
     pub(super) url: Url,
     /// By the first spelling of each name.
     values: BTreeMap<&'static str, String>,
-    unused: UnusedParameters,
     /// An `@` follows the host. So the host and the parameters may be parts of a password that is
     /// not percent-encoded, and messages must not show them.
     is_ambiguous: bool,
 }
 
 impl ServerUrl {
-    pub(super) fn parse(
-        text: &str,
-        known: Parameters,
-        unused: UnusedParameters,
-    ) -> Result<Self, OpenError> {
+    pub(super) fn parse(text: &str, known: Parameters) -> Result<Self, OpenError> {
         let rewritten = hosts_as_parameters(text).filter(|_| known == POSTGRES);
         let url = Url::parse(rewritten.as_deref().unwrap_or(text)).map_err(|error| {
             OpenError::configuration(format!(
@@ -57,7 +52,6 @@ impl ServerUrl {
             is_ambiguous: url[Position::BeforePath..].contains('@'),
             url: url.clone(),
             values: BTreeMap::new(),
-            unused,
         };
         parsed.url.set_query(None);
 
@@ -88,16 +82,12 @@ impl ServerUrl {
         } else if known == POSTGRES && name.starts_with("options[") && name.ends_with(']') {
             self.url.query_pairs_mut().append_pair(name, &value);
         } else {
-            let is_refused = asks_for_tls(name, &value);
             let name = if self.is_ambiguous { "…" } else { name };
             let all = [known.own, known.of_sqlx].map(|list| list.split(' ').map(first_spelling));
             let all = Vec::from_iter(all.into_iter().flatten()).join(", ");
             let problem =
                 format!("the URL has the unknown parameter {name:?}; the parameters are {all}");
-            match is_refused {
-                true => return Err(OpenError::configuration(problem)),
-                false => self.report(problem)?,
-            }
+            return Err(OpenError::configuration(problem));
         }
         Ok(())
     }
@@ -121,22 +111,6 @@ impl ServerUrl {
             address => address,
         }
     }
-
-    /// Reports a parameter that has no effect.
-    pub(super) fn report(&self, problem: String) -> Result<(), OpenError> {
-        match self.unused {
-            UnusedParameters::Refuse => return Err(OpenError::configuration(problem)),
-            UnusedParameters::Warn => tracing::warn!(problem, "check the URL of the database"),
-        }
-        Ok(())
-    }
-}
-
-/// Whether a parameter of another driver, such as `sslMode=REQUIRED` or `tls=true`, demands TLS.
-fn asks_for_tls(name: &str, value: &str) -> bool {
-    let [name, value] = [name, value].map(str::to_ascii_lowercase);
-    (name.contains("ssl") || name.contains("tls"))
-        && (value == "true" || value.contains("require") || value.contains("verify"))
 }
 
 fn find(list: &'static str, name: &str) -> Option<&'static str> {
@@ -181,36 +155,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_parameters_are_kept_and_others_are_dropped_with_a_warning() {
-        let url = "postgres://h/d?options[search_path]=a+b&sslpassword=x&host=/run&password=a+b";
-        let parsed = ServerUrl::parse(url, POSTGRES, UnusedParameters::Warn).unwrap();
+    fn known_parameters_are_kept() {
+        let url = "postgres://h/d?options[search_path]=a+b&host=/run&password=a+b";
+        let parsed = ServerUrl::parse(url, POSTGRES).unwrap();
         let kept = "options%5Bsearch_path%5D=a+b&host=%2Frun&password=a%2Bb";
         assert_eq!(parsed.url.query(), Some(kept));
     }
 
     #[test]
-    fn a_demand_for_tls_is_never_dropped() {
-        for (query, is_refused) in [
-            ("sslMode=REQUIRED", true),
-            ("tls=true", true),
-            ("useSSL=false", false),
+    fn an_unknown_parameter_is_refused_with_its_name() {
+        for (url, known, name) in [
+            ("mysql://h/d?sslMode=REQUIRED", MYSQL, "\"sslMode\""),
+            ("mysql://h/d?useSSL=false", MYSQL, "\"useSSL\""),
+            ("postgres://h/d?sslmod=disable", POSTGRES, "\"sslmod\""),
         ] {
-            let parsed = ServerUrl::parse(
-                &format!("mysql://h/d?{query}"),
-                MYSQL,
-                UnusedParameters::Warn,
-            );
-            assert_eq!(parsed.is_err(), is_refused, "{query}");
+            let error = ServerUrl::parse(url, known).err().unwrap().to_string();
+            assert!(error.contains(name), "{error}");
         }
     }
 
     #[test]
     fn a_password_that_is_not_encoded_is_not_shown() {
         for url in ["mysql://u:12?secret@h/d", "mysql://u:secret/x@h/d"] {
-            let refused = ServerUrl::parse(url, MYSQL, UnusedParameters::Refuse);
+            let refused = ServerUrl::parse(url, MYSQL);
             assert!(!refused.err().unwrap().to_string().contains("secret"));
         }
-        let parsed = ServerUrl::parse("mysql://u:12/x@h/d", MYSQL, UnusedParameters::Refuse);
+        let parsed = ServerUrl::parse("mysql://u:12/x@h/d", MYSQL);
         assert_eq!(parsed.unwrap().address(), "the server");
     }
 }

@@ -27,7 +27,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_file_of_authorities_replaces_those_of_the_system),
     case!(a_server_at_its_limit_gives_503),
     case!(a_failed_start_names_its_cause),
-    case!(parameters_without_effect_are_refused_except_in_the_user_service),
+    case!(parameters_without_effect_are_refused),
     case!(a_read_only_server_is_reported),
     case!(a_silent_client_loses_its_locks),
 ];
@@ -218,9 +218,7 @@ async fn a_failed_start_names_its_cause(backend: &Backend) -> Result<()> {
     Ok(())
 }
 
-async fn parameters_without_effect_are_refused_except_in_the_user_service(
-    backend: &Backend,
-) -> Result<()> {
+async fn parameters_without_effect_are_refused(backend: &Backend) -> Result<()> {
     let url = backend.url().await?;
     for (parameter, expected) in [
         (
@@ -234,11 +232,7 @@ async fn parameters_without_effect_are_refused_except_in_the_user_service(
     ] {
         let url = format!("{url}?{parameter}");
         check_refused(Database::connect(&url, &NO_TABLES).await, expected)?;
-        Database::open(&url, &NO_TABLES)
-            .await?
-            .patient()
-            .ping()
-            .await?;
+        check_refused(Database::open(&url, &NO_TABLES).await, expected)?;
     }
     Ok(())
 }
