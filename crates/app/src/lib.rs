@@ -72,6 +72,7 @@ mod messaging;
 #[doc(hidden)]
 pub mod module;
 mod plain_errors;
+mod problem;
 mod process_state;
 mod registration;
 mod resource_gauges;
@@ -114,6 +115,8 @@ pub use catena_upstream::{
 pub use error::StartError;
 pub use mesh::Caller;
 pub use plain_errors::ForwardedResponse;
+#[doc(hidden)]
+pub use problem::Problem;
 pub use process_state::ProcessState;
 pub use service::{RunningService, Service};
 pub use settings::Settings;

@@ -1,4 +1,5 @@
-//! [`ResourceGauges`]: the metrics of certificates and disks, which run out over time, and of failing settings.
+//! [`ResourceGauges`]: the metrics of certificates and disks, which run out over time, of failing
+//! settings, and of problems.
 
 use std::{
     path::{Path, PathBuf},
@@ -9,7 +10,7 @@ use catena_middleware::serve::{ServerTls, ServerTlsFiles};
 use catena_telemetry::metrics::write_samples;
 use parking_lot::Mutex;
 
-use crate::App;
+use crate::{App, Problem};
 
 /// Returns the name of each setting that cannot be carried out now, and the cause.
 type FindFailures = Box<dyn Fn() -> Vec<(String, String)> + Send>;
@@ -32,9 +33,23 @@ struct Resources {
     certificates: Vec<(String, Vec<ServerTlsFiles>, ServerTls)>,
     directories: Vec<(String, PathBuf)>,
     settings: Vec<(String, FindFailures)>,
+    problems: Vec<(String, Problem)>,
 }
 
 impl Resources {
+    fn write_problems(&self, text: &mut String) {
+        let samples = self.problems.iter().map(|(service, problem)| {
+            let labels = [
+                ("service", service.as_str()),
+                ("subject", problem.subject),
+                ("advice", problem.advice),
+            ];
+            (labels, (problem.count)())
+        });
+        let help = "Cases that a service cannot repair without a person.";
+        write_samples(text, "catena_service_problems", help, samples);
+    }
+
     fn write_failing_settings(&self, text: &mut String) {
         let mut failures = Vec::new();
         for (service, find) in &self.settings {
@@ -83,10 +98,15 @@ impl ResourceGauges {
             .push((service.to_owned(), directory));
     }
 
+    pub(crate) fn add_problem(&self, service: &str, problem: Problem) {
+        self.0.lock().problems.push((service.to_owned(), problem));
+    }
+
     /// Reads the current values. A file that cannot be read has none.
     pub(crate) fn write(&self, text: &mut String) {
         let resources = self.0.lock();
         resources.write_failing_settings(text);
+        resources.write_problems(text);
 
         let (mut expiries, mut free, mut sizes) = (Vec::new(), Vec::new(), Vec::new());
         let mut errors = Vec::new();

@@ -28,7 +28,7 @@ pub enum AlertKind {
     Member,
     /// The store has no quorum, or this machine cannot reach it.
     Quorum,
-    /// A service has lost all instances.
+    /// A service has lost all instances, or reports a problem that it cannot repair.
     Service,
     /// A backup has failed or is overdue, or keys that Catena needs were deleted.
     Backup,
@@ -82,7 +82,7 @@ impl AlertKind {
             Self::Certificate => ("certificate", ("certificate", "证书"), &[Lasting]),
             Self::Member => ("member", ("member does not work", "成员故障"), &[Outage, Lasting]),
             Self::Quorum => ("quorum", ("quorum unavailable", "多数派不可用"), &[Outage]),
-            Self::Service => ("service", ("no instance", "没有可用实例"), &[Outage, NeedsDisk]),
+            Self::Service => ("service", ("service fails", "服务故障"), &[Outage, NeedsDisk]),
             Self::Backup => ("backup", ("backup failed, or keys deleted", "备份失败或键被删除"), &[Outage, Lasting, NeedsDisk]),
         }
     }

@@ -9,7 +9,7 @@
 //! | `services` | the instances of each service | a quorum |
 //! | `maintenance` | the sites that are closed | the documents of the gateways |
 //! | `declared` | the checks that other services declare, such as those of the backups | a quorum |
-//! | `processes` | disks, certificates and queue lag of services | a collector |
+//! | `processes` | disks, certificates, problems and queue lag of services | a collector |
 //! | `receivers` | the delivery of alerts | each collector |
 //!
 //! To add a check, create it with `Check::of_alert` in one of the sources. It then appears in all

@@ -1,4 +1,5 @@
-//! The checks that follow from the reports of processes: disks, certificates, shards and queue lag.
+//! The checks that follow from the reports of processes: disks, certificates, shards, the problems
+//! that services report, and queue lag.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -13,8 +14,8 @@ use crate::{
 /// Precedes the host in the place of an alert about ACME.
 pub(crate) const ACME: &str = "acme:";
 
-/// The disks, certificates and shards of services. Of several processes with the same one, the report closest
-/// to the limit counts.
+/// The disks, certificates, shards and problems of services. Of several processes with the same one, the
+/// report closest to the limit counts.
 pub(crate) fn resources<'a>(
     processes: impl IntoIterator<Item = &'a ProcessReport>,
     now_ms: i64,
@@ -89,6 +90,13 @@ fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Che
                 metric.labels.get("error")?,
             );
             Some(check.with(State::Failure, "remove the cause, or correct the setting"))
+        }
+        "catena_service_problems" if metric.value > 0.0 => {
+            let place = (service, metric.labels.get("subject")?.as_str());
+            let verb = if metric.value > 1.0 { "need" } else { "needs" };
+            let detail = format!("{} {verb} a person", metric.value);
+            let check = Check::of_alert(AlertKind::Service, place, detail);
+            Some(check.with(State::Failure, metric.labels.get("advice")?))
         }
         "catena_disk_free_bytes" => {
             let size = process.limit(metric, "catena_disk_size_bytes")?;
@@ -231,6 +239,27 @@ mod tests {
                 "{gauges:?}"
             );
         }
+    }
+
+    #[test]
+    fn problem_fails_once_for_all_machines_while_it_has_cases() {
+        let with_cases = |machine, count| {
+            let mut report = report(machine, &[("catena_service_problems", count)]);
+            let labels = &mut report.metrics[0].labels;
+            labels.insert("subject".to_owned(), "unpaid invoices".to_owned());
+            labels.insert("advice".to_owned(), "call the customers".to_owned());
+            report
+        };
+        assert_eq!(states(&[with_cases("m1", 0.0)]), []);
+
+        let checks = resources(&[with_cases("m1", 2.0), with_cases("m2", 2.0)], 0);
+        let [check] = &checks[..] else {
+            panic!("{checks:?}");
+        };
+        assert_eq!(check.state, State::Failure);
+        assert_eq!(check.subject, "shop unpaid invoices");
+        assert_eq!(check.detail, "2 need a person");
+        assert_eq!(check.advice, "call the customers");
     }
 
     #[test]

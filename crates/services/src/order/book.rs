@@ -291,6 +291,7 @@ impl OrderBook {
         let mut listener = self.shards.databases()[0].listen("");
         loop {
             let mut counts = Vec::new();
+            let mut is_complete = true;
             for database in self.shards.databases() {
                 let rows = database
                     .query(
@@ -298,14 +299,18 @@ impl OrderBook {
                         values![],
                     )
                     .await;
+                is_complete &= rows.is_ok();
                 counts.extend(rows.iter().flatten().flat_map(StateCount::from_row));
             }
 
             for state in &open {
                 let counts = counts.iter().filter(|row| row.state == *state);
-                gauge
-                    .with_label_values(&[state])
-                    .set(counts.map(|row| row.count).sum());
+                let count = counts.map(|row| row.count).sum();
+                let gauge = gauge.with_label_values(&[state]);
+                // A shard that does not answer must not end the alert about its orders.
+                if is_complete || count > gauge.get() {
+                    gauge.set(count);
+                }
             }
 
             tokio::time::sleep(COUNT_INTERVAL).await;

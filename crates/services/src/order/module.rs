@@ -10,7 +10,7 @@ use catena_api::{
     },
 };
 use catena_app::{
-    App, RunningService, StartError,
+    App, Problem, RunningService, StartError,
     module::{
         Context, DatabaseFile, Examples, Key, Module, TypedKey, clap, database_key, parse,
         shards_key,
@@ -19,6 +19,7 @@ use catena_app::{
 use catena_client::request;
 use catena_data::{Cache, Redis, RedisUrl, sqlite_file};
 use catena_queue::{Queue, Schedule};
+use catena_telemetry::metrics::prometheus::IntGaugeVec;
 
 use super::{
     api::Api,
@@ -180,6 +181,7 @@ impl Module for OrderModule {
             "Orders in each state that is not final, in all shards.",
             &["state"],
         )?;
+        app.report_problem(self.registered_name(), manual_orders(&open_orders));
         context.spawn(book.clone().count_open_orders(open_orders));
         context.spawn(announce_queue(
             app.clone(),
@@ -261,6 +263,16 @@ impl Module for OrderModule {
         flags: &clap::ArgMatches,
     ) -> Result<String, StartError> {
         ctl::run(app, command, flags).await
+    }
+}
+
+/// The orders that wait for a manual repair. `open_orders` has the number of orders in each state.
+fn manual_orders(open_orders: &IntGaugeVec) -> Problem {
+    let manual = open_orders.with_label_values(&["MANUAL"]);
+    Problem {
+        subject: "MANUAL orders",
+        advice: "`catena ctl order ls --state manual` lists them; retry or resolve each one",
+        count: Box::new(move || manual.get().unsigned_abs()),
     }
 }
 

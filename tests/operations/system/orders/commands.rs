@@ -12,6 +12,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(partitions_are_added_under_load),
     case!(dead_letters_are_replayed_or_their_orders_retried),
     case!(reconciliation_reports_a_changed_charge),
+    case!(a_manual_order_raises_an_alert),
     case!(a_second_namespace_has_its_own_topics),
     case!(demo_shows_each_kind_of_result),
 ];
@@ -192,6 +193,37 @@ async fn reconciliation_reports_a_changed_charge(chain: &mut Chain) -> Result<()
     let message = refusal(chain, "order show 1").await?;
     assert!(message.contains("no such order"), "{message}");
     Ok(())
+}
+
+async fn a_manual_order_raises_an_alert(chain: &mut Chain) -> Result<()> {
+    chain.set("order-step-timeout", "1h");
+    chain.set("collector-database", &chain.sqlite("collector"));
+    chain.set("collector-resolution", "1s");
+    chain.add("collector", &["collector"])?;
+    chain.start_together().await?;
+    let shop = &chain.gateway;
+    shop.add_product("tea", 10).await?;
+    shop.deposit("ann", 5 * PRICE).await?;
+    let id = shop.place("ann", "a", 2).await?;
+    assert_eq!(shop.result("ann", &id).await?, "CONFIRMED");
+
+    let payment = database(chain, "payment").await?;
+    let change = "UPDATE charges SET cents = ?";
+    payment.execute(change, values![1]).await?;
+    refusal(chain, "reconcile").await?;
+    poll("an alert names the order", async || {
+        let alerts = chain.catena("ctl alerts --json").await.ok()?.stdout;
+        alerts.contains("MANUAL orders").then_some(())
+    })
+    .await?;
+
+    payment.execute(change, values![2 * PRICE]).await?;
+    chain.ctl(&format!("order resolve {id} cancelled")).await?;
+    poll("the check and its incident end", async || {
+        let status = chain.catena("status").await.ok()?.stdout;
+        (status.contains("incident") && !status.contains("MANUAL orders")).then_some(())
+    })
+    .await
 }
 
 async fn a_second_namespace_has_its_own_topics(chain: &mut Chain) -> Result<()> {

@@ -248,6 +248,19 @@ fn a_failing_shard_alerts() {
 }
 
 #[test]
+fn a_reported_problem_alerts() {
+    let labels = [
+        ("service", "shop"),
+        ("subject", "unpaid invoices"),
+        ("advice", "call the customers"),
+    ];
+    let alert = first_alert(&mut warm(6), |system, _| {
+        system.gauges = vec![gauge("catena_service_problems", &labels, 1.0)];
+    });
+    assert_eq!(alert, (AlertKind::Service, Signal::Check));
+}
+
+#[test]
 fn rising_latency_and_lag_alert_before_their_limits() {
     let latency = first_alert(&mut warm(7), |system, step| {
         system.fault = ("database", step, 0.0);
