@@ -30,6 +30,7 @@ use http::{
     header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER},
 };
 use parking_lot::Mutex;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinSet,
@@ -38,6 +39,9 @@ use tokio::{
 use tonic::{Code, Status};
 
 use crate::traces::grpc_response;
+
+/// The characters that are percent-encoded in the value of a resource attribute.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// The header with the secret of a relay, which keeps other users of the machine from using its key.
 const SECRET_HEADER: &str = "catena-relay-secret";
@@ -141,7 +145,7 @@ impl Relay {
         let mut attributes = format!("service.instance.id={}", instance.id);
         if !instance.version.is_empty() {
             attributes += ",service.version=";
-            attributes.extend(instance.version.bytes().map(percent_encoded));
+            attributes.extend(utf8_percent_encode(&instance.version, ENCODED));
         }
 
         // Of two entries with the same key, agents take the later.
@@ -178,13 +182,6 @@ async fn is_listening(port: u16) -> bool {
         TcpStream::connect((Ipv4Addr::LOCALHOST, port)),
     );
     matches!(connected.await, Ok(Ok(_)))
-}
-
-fn percent_encoded(byte: u8) -> String {
-    match byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    }
 }
 
 /// The forwarder, and the path at the collector.

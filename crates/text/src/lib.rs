@@ -13,7 +13,7 @@
 //! | boolean, number | [`boolean`], [`unsigned`], [`signed`] |
 //! | size, share, CPU | [`bytes`]; [`share`], [`percentage`], [`weight`]; [`cores`] |
 //! | time | [`duration`], [`nanoseconds`], [`rate`]; [`point_in_time`] |
-//! | URL | [`Url`], [`MemberUrl`] |
+//! | URL | [`Url`], [`MemberUrl`]; [`percent_decode`] |
 //!
 //! Errors of [`decode`] and of values say what is expected, and never contain the text, because it
 //! may be a secret. [`printable`] prepares untrusted text for a terminal, and [`nearest`] suggests a name for a
@@ -23,6 +23,7 @@ mod decode;
 mod list;
 mod member_url;
 mod nearest;
+mod percent;
 mod point_in_time;
 mod printable;
 mod quantity;
@@ -35,6 +36,7 @@ pub use decode::{DecodeError, decode, position, read_file, secret};
 pub use list::{list, trim};
 pub use member_url::MemberUrl;
 pub use nearest::{nearest, suggestion};
+pub use percent::percent_decode;
 pub use point_in_time::{PointInTime, point_in_time};
 pub use printable::printable;
 pub use quantity::{bytes, cores, percentage, share, weight};

@@ -79,25 +79,10 @@ fn parse_login(login: &str) -> Option<Option<User>> {
     }
     let (name, password) = login.split_once(':').unwrap_or((login, ""));
     let user = User {
-        name: percent_decode(name)?,
-        password: percent_decode(password)?,
+        name: catena_text::percent_decode(name)?,
+        password: catena_text::percent_decode(password)?,
     };
     Some((!login.is_empty()).then_some(user))
-}
-
-/// Refuses a `%` without two hexadecimal digits, which the crate `percent-encoding` would keep.
-fn percent_decode(text: &str) -> Option<String> {
-    let mut parts = text.split('%');
-    let mut decoded = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            return None;
-        }
-        decoded.push(u8::from_str_radix(digits, 16).ok()?);
-        decoded.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8(decoded).ok()
 }
 
 pub(super) fn invalid_endpoint(endpoint: &str, reason: impl ToString) -> Error {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use url::{Position, Url, form_urlencoded};
+use percent_encoding::percent_decode_str;
+use url::{Position, Url};
 
 use crate::OpenError;
 
@@ -124,9 +125,7 @@ fn first_spelling(spellings: &str) -> &str {
 
 /// Decodes percent-encoding, and nothing else.
 fn decode(text: &str) -> String {
-    let form = format!("={}", text.replace('+', "%2B").replace('&', "%26"));
-    let mut pairs = form_urlencoded::parse(form.as_bytes());
-    pairs.next().unwrap_or_default().1.into_owned()
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 /// Rewrites `postgres://a:1,b/db` as `postgres://a:1/db?host=a,b&port=1,5432`. `None` if the URL

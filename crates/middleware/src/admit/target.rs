@@ -6,6 +6,7 @@ use std::{
 };
 
 use axum::body::Body;
+pub use catena_text::percent_decode as decode;
 use http::Request;
 
 use crate::error::{Error, Result, reasons};
@@ -108,22 +109,6 @@ fn has_dots(segment: &str) -> bool {
             b"." | b".." | [b'.', b';', ..] | [b'.', b'.', b';', ..]
         )
     })
-}
-
-/// Decodes percent encoding. Returns `None` if it is invalid or not UTF-8.
-pub fn decode(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes().iter();
-    while let Some(byte) = rest.next() {
-        if *byte == b'%' {
-            let high = char::from(*rest.next()?).to_digit(16)?;
-            let low = char::from(*rest.next()?).to_digit(16)?;
-            bytes.push(u8::try_from(high * 16 + low).ok()?);
-        } else {
-            bytes.push(*byte);
-        }
-    }
-    String::from_utf8(bytes).ok()
 }
 
 /// Removes the empty segments of a path, as a service behind a proxy may do. Rules for paths use the

@@ -5,6 +5,7 @@ use std::time::Duration;
 use catena_config::{Format, center::Attributes};
 use catena_telemetry::log::timestamp;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{audience::Audience, versions::ClientVersion};
 
@@ -90,13 +91,8 @@ fn http_date(at_ms: u64) -> String {
 
 /// Encodes a text as in URLs and forms.
 pub(super) fn url_encode(text: &str) -> String {
-    text.bytes().fold(String::new(), |mut encoded, byte| {
-        match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
-            true => encoded.push(char::from(byte)),
-            false => encoded.push_str(&format!("%{byte:02X}")),
-        }
-        encoded
-    })
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    utf8_percent_encode(text, ENCODED).to_string()
 }
 
 #[cfg(test)]
