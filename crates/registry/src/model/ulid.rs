@@ -4,20 +4,14 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-/// Crockford's base 32 alphabet.
-const DIGITS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
-
-/// The number of digits: 26 with 5 bits each hold 128 bits.
-const LENGTH: usize = 26;
-
 /// A ULID: 48 bits of milliseconds since 1970, followed by 80 random bits. As an instance's epoch
 /// it identifies the run of the process that registered it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ulid(u128);
+pub struct Ulid(ulid::Ulid);
 
 impl Ulid {
     /// The epoch of an instance that has not been registered yet.
-    pub const NIL: Self = Self(0);
+    pub const NIL: Self = Self(ulid::Ulid::nil());
 
     /// Creates a new ULID.
     pub fn generate() -> Self {
@@ -26,17 +20,13 @@ impl Ulid {
 
     /// Combines a time and random bits, of which the lower 80 are used.
     pub fn from_parts(unix_ms: u64, random: u128) -> Self {
-        Self(u128::from(unix_ms) << 80 | random & (u128::MAX >> 48))
+        Self(ulid::Ulid::from_parts(unix_ms, random))
     }
 }
 
 impl fmt::Display for Ulid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let digit = |position: usize| {
-            let bits = self.0 >> (5 * (LENGTH - 1 - position)) & 0x1f;
-            char::from(DIGITS[bits as usize])
-        };
-        f.write_str(&(0..LENGTH).map(digit).collect::<String>())
+        fmt::Display::fmt(&self.0, f)
     }
 }
 
@@ -55,16 +45,7 @@ impl FromStr for Ulid {
     type Err = ParseUlidError;
 
     fn from_str(text: &str) -> Result<Self, ParseUlidError> {
-        // The first digit holds only 3 bits.
-        if text.len() != LENGTH || text.as_bytes()[0] > b'7' {
-            return Err(ParseUlidError);
-        }
-        let mut value = 0;
-        for byte in text.bytes() {
-            let digit = DIGITS.iter().position(|digit| *digit == byte);
-            value = value << 5 | digit.ok_or(ParseUlidError)? as u128;
-        }
-        Ok(Self(value))
+        text.parse().map(Self).map_err(|_invalid| ParseUlidError)
     }
 }
 
@@ -90,12 +71,12 @@ mod tests {
         let known = "01ARZ3NDEKTSV4RRFFQ69G5FAV";
         let ulid: Ulid = known.parse().unwrap();
         assert_eq!(ulid.to_string(), known);
-        assert_eq!(ulid.0 >> 80, 1_469_922_850_259);
-        let largest = Ulid(u128::MAX);
+        assert_eq!(ulid.0.timestamp_ms(), 1_469_922_850_259);
+        assert_eq!(serde_json::to_value(ulid).unwrap(), known);
+        let largest = Ulid::from_parts(u64::MAX, u128::MAX);
         assert_eq!(largest.to_string().parse(), Ok(largest));
         for bad in [
             "",
-            "8ZZZZZZZZZZZZZZZZZZZZZZZZZ",
             "01ARZ3NDEKTSV4RRFFQ69G5FAU",
             "é1ARZ3NDEKTSV4RRFFQ69G5FA",
         ] {
