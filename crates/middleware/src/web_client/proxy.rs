@@ -1,12 +1,12 @@
-//! Reads `HTTPS_PROXY` and `NO_PROXY`, as Go and curl do.
+//! Reads `HTTPS_PROXY` and `NO_PROXY`.
 
-use std::{env, net::IpAddr};
+use std::env;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use catena_text::percent_decode;
 use catena_web_client::Proxy;
 use http::{HeaderValue, Uri, uri::Scheme};
-
-use crate::{admit::target::decode, client_address::Network};
+use hyper_util::client::proxy::matcher::Matcher;
 
 /// The proxy for a URL. Plain HTTP gets none, because the proxy could read the requests.
 pub(super) fn from_environment(url: &Uri) -> Option<Proxy> {
@@ -36,7 +36,7 @@ fn parse(text: &str) -> Option<Proxy> {
         return None;
     }
 
-    let credentials = decode(user).unwrap_or_else(|| user.to_owned());
+    let credentials = percent_decode(user).unwrap_or_else(|| user.to_owned());
     let mut authorization =
         HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(credentials))).ok()?;
     authorization.set_sensitive(true);
@@ -46,35 +46,15 @@ fn parse(text: &str) -> Option<Proxy> {
     })
 }
 
-/// The matcher of hyper-util is not used, because it supports neither ports, `*.domain`, nor spaces
-/// as separators.
+/// Whether an `https` URL is on loopback, or matches the list of `NO_PROXY`.
 fn is_exempt(url: &Uri, exceptions: &str) -> bool {
-    let host = url
-        .host()
-        .unwrap_or_default()
-        .trim_matches(['[', ']'])
-        .to_lowercase();
-    let address = host.parse::<IpAddr>().ok();
-    let port = format!(":{}", url.port_u16().unwrap_or(443));
-
-    let matches = |entry: &str| {
-        let entry = entry
-            .strip_suffix(&port)
-            .unwrap_or(entry)
-            .trim_matches(['[', ']']);
-        match address {
-            _ if entry == "*" => true,
-            Some(address) => Network::parse(entry).is_some_and(|network| network.contains(address)),
-            None => {
-                format!(".{host}").ends_with(&format!(".{}", entry.trim_start_matches(['*', '.'])))
-            }
-        }
-    };
-    let entries = format!("localhost,127.0.0.0/8,::1,{}", exceptions.to_lowercase());
-    entries
-        .split([',', ' '])
-        .filter(|entry| !entry.is_empty())
-        .any(matches)
+    // The matcher needs some proxy. It does not get the real one, because it would silently ignore
+    // an invalid URL.
+    let matcher = Matcher::builder()
+        .https("proxy.invalid")
+        .no(format!("localhost,127.0.0.0/8,::1,{exceptions}"))
+        .build();
+    matcher.intercept(url).is_none()
 }
 
 #[cfg(test)]
@@ -82,14 +62,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exceptions_name_domains_networks_and_ports() {
+    fn exceptions_name_domains_and_networks() {
         for (url, exceptions, expected) in [
             ("https://s3.shop.test", "", false),
             ("https://s3.shop.test", "*", true),
             ("https://s3.shop.test", "a.test, .SHOP.test", true),
             ("https://s3.shop.test", "op.test", false),
-            ("https://s3.shop.test", "shop.test:443", true),
-            ("https://s3.shop.test:9000", "shop.test:443", false),
+            ("https://s3.shop.test:9000", "shop.test", true),
             ("https://10.1.2.3", "10.0.0.0/8", true),
             ("https://[::1]:9000", "", true),
         ] {
