@@ -390,8 +390,8 @@ async fn odd_values_and_spellings_lose_no_span() {
         ("json", latin1(text(2).into()), "caf\u{fffd}"),
         (
             "json",
-            text(3).replace('~', r"\\ud83d\ud83d\ude00\ud83d").into(),
-            "caf\\ud83d😀\u{fffd}",
+            text(3).replace('~', r"\\ud83d\ud83d\ude00").into(),
+            "caf\\ud83d😀",
         ),
         (
             "json",

@@ -10,10 +10,10 @@ use axum::{
 };
 use catena_middleware::{Error, Result, reasons};
 use http::{StatusCode, header};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
-    Export, json,
+    Export,
     node::Node,
     otlp::{self, Signal},
     skywalking, zipkin,
@@ -88,7 +88,11 @@ async fn export(ingest: Arc<Ingest>, read: Read, answer: Answer, request: Reques
 }
 
 fn read_json(body: &[u8], read: Read, answer: Answer, export: &mut Export) -> Result<()> {
-    let request = json::parse(body)?;
+    // As in protobuf, invalid UTF-8 in one text must not lose the other spans.
+    let text = String::from_utf8_lossy(body);
+    let request: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))
+        .map_err(|error| invalid(format!("the request is not JSON: {error}")))?;
+
     match answer {
         Answer::Otlp(_) if !request.is_object() => {
             return Err(invalid("expected an object of JSON"));

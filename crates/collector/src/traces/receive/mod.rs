@@ -5,7 +5,6 @@
 
 mod grpc;
 mod http;
-mod json;
 mod node;
 mod otlp;
 mod skywalking;

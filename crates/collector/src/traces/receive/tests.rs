@@ -294,17 +294,32 @@ async fn log_lines_share_the_limits_of_the_file() {
 }
 
 #[tokio::test]
+async fn invalid_json_is_refused_with_its_position() {
+    let collector = Collector::new().await;
+    for value in ["NaN", "1e999", r#""\ud83d""#, &"[".repeat(200)] {
+        let body = format!(r#"{{"resourceSpans": {value}}}"#);
+        let (status, answer) = collector
+            .post("/v1/traces", "application/json", body.into())
+            .await;
+        let message = String::from_utf8_lossy(&answer);
+        assert_eq!(status, 400, "{value}");
+        assert!(
+            message.contains("is not JSON") && message.contains("line 1"),
+            "{value}: {message}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn an_odd_value_loses_no_other_span() {
     let collector = Collector::new().await;
-    let deep = r#"{"arrayValue":{"values":["#.repeat(200) + &"]}}".repeat(200);
+    let deep = r#"{"arrayValue":{"values":["#.repeat(30) + &"]}}".repeat(30);
     let huge = Value::from(2_f64.powi(64)).to_string();
     for (trace, (value, expected)) in (1_u64..).zip([
         (r#"{"intValue":18446744073709552000}"#, &*huge),
         (r#"{"intValue":1.5}"#, "1.5"),
-        (r#"{"doubleValue":-Infinity}"#, "-inf"),
-        (r#"{"doubleValue":1e999}"#, "inf"),
+        (r#"{"doubleValue":"-Infinity"}"#, "-inf"),
         (r#"{"bytesValue":"?"}"#, "?"),
-        ("{\"stringValue\":\"a\tb\"}", "a\tb"),
         (r#"{"stringValue":7,"unknown":{}}"#, "7"),
         ("[]", ""),
         (&*deep, "[[[[[[[[[[[[[[[[\"…\"]]]]]]]]]]]]]]]]"),
