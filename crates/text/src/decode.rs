@@ -2,11 +2,13 @@
 
 use std::{borrow::Cow, fs, io, path::Path};
 
+use encoding_rs::{Encoding, UTF_8};
+
 /// The bytes are not text in a supported encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}: save the text as UTF-8", self.problem())]
+#[error("line {line}, column {column} is not valid {encoding}: save the text as UTF-8")]
 pub struct DecodeError {
-    /// The encoding that the text seems to have: `UTF-8`, `UTF-16` or `UTF-32`.
+    /// `UTF-8`, or the encoding that the byte-order mark names: `UTF-16LE` or `UTF-16BE`.
     pub encoding: &'static str,
     /// Line of the first invalid character, starting at 1.
     pub line: usize,
@@ -14,21 +16,7 @@ pub struct DecodeError {
     pub column: usize,
 }
 
-impl DecodeError {
-    fn problem(&self) -> String {
-        let Self {
-            encoding,
-            line,
-            column,
-        } = self;
-        match *encoding {
-            "UTF-32" => "the text is UTF-32, which is not supported".to_owned(),
-            _ => format!("line {line}, column {column} is not valid {encoding}"),
-        }
-    }
-}
-
-/// Decodes a text file in UTF-8, or in UTF-16 as Windows programs write it.
+/// Decodes a text file in UTF-8, or in UTF-16 with a byte-order mark.
 ///
 /// A byte-order mark is removed, and each line end becomes `\n`.
 ///
@@ -65,49 +53,22 @@ pub fn secret(bytes: &[u8]) -> Result<String, DecodeError> {
 
 /// Like [`decode`], but keeps the ends of lines.
 fn decode_characters(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(error_after("", "UTF-32")),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // Text has no null characters, so a zero byte among the first two means UTF-16 without a
-        // byte-order mark.
-        [1..=u8::MAX, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0, 1..=u8::MAX, ..] => utf16(bytes, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
-        _ => utf8(bytes),
-    }
+    let (encoding, mark_bytes) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let content = &bytes[mark_bytes..];
+    encoding
+        .decode_without_bom_handling_and_without_replacement(content)
+        .ok_or_else(|| first_error(encoding, content))
 }
 
-fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => Ok(Cow::Borrowed(text)),
-        Err(error) => {
-            let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
-            Err(error_after(&valid, "UTF-8"))
-        }
-    }
-}
+fn first_error(encoding: &'static Encoding, content: &[u8]) -> DecodeError {
+    let mut decoder = encoding.new_decoder_without_bom_handling();
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(content.len());
+    let mut valid = String::with_capacity(capacity.unwrap_or_default());
+    let _malformed = decoder.decode_to_string_without_replacement(content, &mut valid, true);
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, DecodeError> {
-    let (pairs, incomplete) = bytes.as_chunks();
-    let mut text = String::with_capacity(pairs.len());
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        match character {
-            Ok(character) => text.push(character),
-            Err(_) => return Err(error_after(&text, "UTF-16")),
-        }
-    }
-    match incomplete {
-        [] => Ok(Cow::Owned(text)),
-        _ => Err(error_after(&text, "UTF-16")),
-    }
-}
-
-/// The error at the position after `valid`.
-fn error_after(valid: &str, encoding: &'static str) -> DecodeError {
-    let (line, column) = position(valid, valid.len());
+    let (line, column) = position(&valid, valid.len());
     DecodeError {
-        encoding,
+        encoding: encoding.name(),
         line,
         column,
     }
@@ -143,8 +104,6 @@ mod tests {
             text.replace('\n', "\r").into_bytes(),
             utf16_bytes(&format!("\u{feff}{text}"), u16::to_le_bytes),
             utf16_bytes(&format!("\u{feff}{text}"), u16::to_be_bytes),
-            utf16_bytes(text, u16::to_le_bytes),
-            utf16_bytes(text, u16::to_be_bytes),
         ] {
             assert_eq!(decode(&bytes).unwrap(), text, "{bytes:?}");
         }
@@ -156,7 +115,7 @@ mod tests {
         for (bytes, text) in [
             (&b"1500ms\r\n"[..], "1500ms"),
             (b"\xef\xbb\xbf1500ms\n", "1500ms"),
-            (b"1\x005\x00\r\x00\n\x00", "15"),
+            (b"\xff\xfe1\x005\x00\r\x00\n\x00", "15"),
             (b"a\r\nb\n\n", "a\r\nb"),
             (b" a \n", " a "),
         ] {
@@ -169,9 +128,8 @@ mod tests {
         let utf16 = |text: &[u8]| [b"\xff\xfe", text].concat();
         for (bytes, encoding, line, column) in [
             (b"a\nb caf\xe9".to_vec(), "UTF-8", 2, 6),
-            (utf16(b"a\0\n\0\x00\xdc"), "UTF-16", 2, 1),
-            (utf16(b"a\0b"), "UTF-16", 1, 2),
-            (utf16(b"\0\0a\0\0\0"), "UTF-32", 1, 1),
+            (utf16(b"a\0\n\0\x00\xdc"), "UTF-16LE", 2, 1),
+            (utf16(b"a\0b"), "UTF-16LE", 1, 2),
         ] {
             let expected = DecodeError {
                 encoding,

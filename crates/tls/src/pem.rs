@@ -188,18 +188,11 @@ fn line_breaks(text: &str) -> usize {
 
 /// The text of a file, without comments and escaped line breaks. Windows PowerShell writes UTF-16.
 fn text(file: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
-    let text = match file {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // NUL bytes are the remains of UTF-16 that was appended to the file.
-        _ => String::from_utf8_lossy(file).replace('\0', ""),
-    };
+    // A byte-order mark selects another encoding than UTF-8.
+    let (text, _encoding, _has_errors) = encoding_rs::UTF_8.decode(file);
+    // Files that were appended to this one leave their marks, and UTF-16 leaves null characters.
+    let text = text.replace(['\u{feff}', '\0'], "");
 
-    let text = text.replace('\u{feff}', "");
     let lines = text.split_inclusive(['\n', '\r']);
     let lines = lines.map(|line| match line.trim_start().starts_with('#') {
         true => &line[line.trim_end().len()..],

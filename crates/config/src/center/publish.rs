@@ -442,7 +442,7 @@ mod tests {
         let utf16 =
             |text: &str| -> Vec<u8> { text.encode_utf16().flat_map(u16::to_le_bytes).collect() };
         for (format, text, reason) in [
-            (Format::Yaml, utf16("a: 1"), "not UTF-8"),
+            (Format::Properties, utf16("a=1"), "not UTF-8"),
             (Format::Yaml, utf16("\u{feff}a: 1"), "not UTF-8"),
             (
                 Format::Json,

@@ -359,15 +359,13 @@ async fn listeners(center: &ConfigCenter, app: &AppName) -> Result<()> {
     Ok(())
 }
 
-/// Reads a document from a file or from standard input. UTF-16, as Windows programs write it,
+/// Reads a document from a file or from standard input. UTF-16 with a byte-order mark
 /// becomes UTF-8; other text stays as it is.
 pub(super) fn read_document(file: &Path) -> Result<String> {
     let content = read_input(file, FOREIGN_BYTES_MAX)?;
-    // UTF-16 without a byte-order mark can be valid UTF-8, with null characters.
-    let has_null = content.iter().take(2).any(|byte| *byte == 0);
     match std::str::from_utf8(&content) {
-        Ok(text) if !has_null => Ok(text.to_owned()),
-        _ => {
+        Ok(text) => Ok(text.to_owned()),
+        Err(_) => {
             let text = catena_text::decode(&content);
             let text = text.with_context(|| format!("cannot read {}", input_name(file)))?;
             Ok(text.into_owned())
@@ -515,10 +513,9 @@ mod tests {
             read_document(&path)
         };
         assert_eq!(read(b"a: 1\r\n").unwrap(), "a: 1\r\n");
-        for text in ["\u{feff}a: é\n", "a: é\n"] {
-            let utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            assert_eq!(read(&utf_16).unwrap(), "a: é\n");
-        }
+        let units = "\u{feff}a: é\n".encode_utf16();
+        let utf_16: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
+        assert_eq!(read(&utf_16).unwrap(), "a: é\n");
         let error = format!("{:#}", read(b"a: caf\xe9\n").unwrap_err());
         assert!(error.contains("line 1, column 7"), "{error}");
     }

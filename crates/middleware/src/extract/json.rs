@@ -35,11 +35,17 @@ pub enum Value {
     Object(BTreeMap<String, Value>),
 }
 
-/// Parses a text that consists of one value.
+/// Parses a text in UTF-8 that consists of one value. A byte-order mark is ignored.
 pub fn parse(bytes: &[u8]) -> Result<Value> {
-    let text = catena_text::decode(bytes).map_err(|error| malformed(error.line, error.column))?;
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    let text = str::from_utf8(bytes).map_err(|error| {
+        let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
+        let (line, column) = catena_text::position(&valid, valid.len());
+        malformed(line, column)
+    })?;
+
     let mut reader = Reader {
-        text: &text,
+        text,
         rest: text.chars(),
         depth: 0,
     };
@@ -363,7 +369,9 @@ mod tests {
         ] {
             assert_eq!(reason(text), "MALFORMED_JSON", "{text}");
         }
-        assert_eq!(parse(b"\"\xff\"").unwrap_err().reason(), "MALFORMED_JSON");
+        for not_utf8 in [&b"\"\xff\""[..], b"\xff\xfe1\0"] {
+            assert_eq!(parse(not_utf8).unwrap_err().reason(), "MALFORMED_JSON");
+        }
     }
 
     #[test]
