@@ -3,7 +3,8 @@
 //!
 //! Neither of the usual libraries fits:
 //!
-//! - x509-parser 0.18 would add more than ten crates to every build, three of them procedural macros.
+//! - x509-parser 0.18 adds 14 crates and 11 s of CPU time to every unoptimised build. It also returns
+//!   no text for a name that is a `BMPString`, or a `TeletexString` beyond ASCII.
 //! - x509-cert builds on der 0.8, which refuses dates before 1970, names with a `UniversalString`, and
 //!   padded lengths. Go writes the year 1 if a certificate is given no start. A file is read whole or
 //!   refused, so one such certificate would make a bundle of CAs unusable.

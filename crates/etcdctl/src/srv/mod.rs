@@ -4,7 +4,9 @@
 //! this one type of record. It asks the name servers of `/etc/resolv.conf` over UDP, and over TCP
 //! if the answer is truncated. The hosts in the records are resolved by the system.
 //!
-//! hickory-resolver 0.26 is not used, because it would add more than ten crates to every build.
+//! hickory-resolver 0.26 is not used, because of its build time. It adds 11 crates and 8 s of CPU
+//! time to an unoptimised build of `catena`, and 24 crates and 13 s to one of `catena-store`. This
+//! module compiles in 0.4 s.
 
 mod lookup;
 mod message;

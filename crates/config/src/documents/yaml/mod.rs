@@ -7,6 +7,18 @@
 //! libyaml also refuses some valid YAML, such as `[::1]`, and its time grows with the square of the
 //! nesting. `granit-parser` has neither fault. It checks the nesting first, and it rewrites refused
 //! text in a form that libyaml accepts (`rewrite.rs`).
+//!
+//! No single parser keeps the values of all stored documents. libyaml alone refuses or changes 10 of
+//! 24 valid documents from the tables in `tests.rs`. `granit-parser` 3.1 and `serde-saphyr` 3.2, which
+//! builds on it, differ in these cases, even with their options for compatibility with libyaml:
+//!
+//! | text | value | `granit-parser` | `serde-saphyr` |
+//! |---|---|---|---|
+//! | `"b"#comment`, `[b]#comment` | `"b"`, `["b"]` | refused | refused |
+//! | `[-]` | `["-"]` | refused | refused |
+//! | `[?b]` | `[{"b": null}]` | `["?b"]` | `["?b"]` |
+//! | a literal block that ends the file without a line break | `"text"` | `"text"` | `"text\n"` |
+//! | `1e999` | `"1e999"` | `"1e999"` | `"inf"` |
 
 mod aliases;
 mod node;

@@ -24,11 +24,17 @@ fn valid_yaml_that_libyaml_refuses_is_read() {
 }
 
 #[test]
-fn text_that_only_libyaml_accepts_is_still_read() {
-    assert_eq!(
-        value("a: 'b\nc'\nd: \"e\"#f"),
-        json!({"a": "b c", "d": "e"})
-    );
+fn text_that_other_parsers_read_differently_keeps_its_values() {
+    for (text, expected) in [
+        ("a: 'b\nc'\nd: \"e\"#f", json!({"a": "b c", "d": "e"})),
+        ("a: [b]#comment\n", json!({"a": ["b"]})),
+        ("a: [-]\n", json!({"a": ["-"]})),
+        ("a: [?b]\n", json!({"a": [{"b": null}]})),
+        ("a: |\n  text", json!({"a": "text"})),
+        ("a: 1e999\n", json!({"a": "1e999"})),
+    ] {
+        assert_eq!(value(text), expected, "{text:?}");
+    }
 }
 
 #[test]
