@@ -3,11 +3,15 @@
 use std::{convert::Infallible, hint::black_box, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use axum::{Router, body::Body};
+use axum::body::Body;
 use catena_app::{
     App, AuthSource, Keyring, Kv, LogConfig, ProcessState, Settings, auth::Authenticator,
 };
-use catena_gateway::{LiveFeatures, UserClient, definition};
+use catena_gateway::{LiveFeatures, ServiceRoutes, definition};
+use catena_services::user::{
+    UserModule,
+    rest::{self, UserClient},
+};
 use catena_telemetry::log::{self, Output};
 use framework::{Cluster, Setup, Target};
 use http_body_util::BodyExt;
@@ -49,7 +53,12 @@ pub(super) fn gateway(times: u64, needs_token: bool) -> Result<(u64, Duration)> 
         let users = UserClient::remote(app.grpc_client("user")?);
         let process = ProcessState::new(app.health(), app.metrics(), app.request_metrics());
         let process = process.with_authenticator(authenticator);
-        let service = definition(users, Router::new(), Some(features)).into_chained(&process)?;
+        let service = definition(
+            ServiceRoutes::new(&[&UserModule], |_| true),
+            rest::router(users),
+            Some(features),
+        )
+        .into_chained(&process)?;
         Ok::<_, anyhow::Error>((store, service, token))
     })?;
     Ok((times, ping(&runtime, &service, token.as_ref(), times)?))

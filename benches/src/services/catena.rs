@@ -3,9 +3,12 @@
 use std::{net::SocketAddr, path::Path, time::Duration};
 
 use anyhow::Result;
-use axum::Router;
 use catena_app::{App, AuthSource, ConnectionLimits, LogConfig, Settings};
-use catena_gateway::{LiveFeatureSettings, LiveFeatures, UserClient, definition};
+use catena_gateway::{LiveFeatureSettings, LiveFeatures, ServiceRoutes, definition};
+use catena_services::user::{
+    UserModule,
+    rest::{self, UserClient},
+};
 use catena_services::user::{UserOptions, UserRules, UserService};
 use catena_telemetry::log::{self, Output};
 use framework::wait_until;
@@ -110,9 +113,13 @@ async fn start_gateway(app: App, mode: Mode) -> Result<SocketAddr> {
     let features = LiveFeatures::new(&app);
     features.apply(&mode.settings()?);
     let users = UserClient::remote(app.grpc_client("user")?);
-    let service = definition(users, Router::new(), Some(features))
-        .listen(LISTEN, "--gateway-listen")
-        .without_registration();
+    let service = definition(
+        ServiceRoutes::new(&[&UserModule], |_| true),
+        rest::router(users),
+        Some(features),
+    )
+    .listen(LISTEN, "--gateway-listen")
+    .without_registration();
     let running = app.start(service).await?;
 
     if let Some(authenticator) = app.authenticator() {

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use catena_client::Kv;
 use catena_config::Keyring;
 use catena_middleware::{Error, RequestContext, Result, path::Spelling};
@@ -19,7 +19,7 @@ use http::Method;
 use jsonwebtoken::jwk::JwkSet;
 
 use crate::{
-    AUTH_NOT_READY, AuthSettings, Identity, RequestHosts, Requirement, TOKEN_EXPIRED,
+    AUTH_NOT_READY, AuthSettings, Identity, Operation, RequestHosts, Requirement, TOKEN_EXPIRED,
     TOKEN_INVALID,
     clock::now,
     key::Key,
@@ -46,6 +46,8 @@ struct Inner {
     logins: Logins,
     namespace: String,
     shared_tokens: OnceLock<SharedTokens>,
+    /// The operations of all ports that it protects.
+    operations: ArcSwap<Vec<Operation>>,
 }
 
 /// The settings, and the state that is reset when they change.
@@ -74,8 +76,17 @@ impl Authenticator {
                 logins: Logins::new(kv, namespace, revocations),
                 namespace: namespace.to_owned(),
                 shared_tokens: OnceLock::new(),
+                operations: ArcSwap::default(),
             }),
         }
+    }
+
+    pub(crate) fn add_operations(&self, more: &[Operation]) {
+        self.inner.operations.rcu(|known| [known, more].concat());
+    }
+
+    pub(crate) fn operations(&self) -> Arc<Vec<Operation>> {
+        self.inner.operations.load_full()
     }
 
     /// Whether the first issuer in the settings has issued a token. Applications do not count.

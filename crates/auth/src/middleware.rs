@@ -44,6 +44,7 @@ impl Authenticator {
 
     /// Creates the middleware of [`protect`](Self::protect) for services that are not a [`Router`].
     pub fn middleware(&self, own: AccessRules, common: AccessRules) -> AuthMiddleware {
+        self.add_operations(own.operations());
         AuthMiddleware {
             authenticator: self.clone(),
             own: Arc::new(own),
@@ -56,7 +57,10 @@ impl Authenticator {
     #[doc(hidden)]
     pub async fn check_grpc_method(&self, path: &str, request: &mut Request<Body>) -> Result<()> {
         let mut requirement = Requirement::default();
-        self.with_settings(|settings| requirement.add_grpc_method(path, request, settings));
+        let operations = self.operations();
+        self.with_settings(|settings| {
+            requirement.add_grpc_method(path, request, settings, &operations)
+        });
         if !requirement.needs_token {
             return Ok(());
         }
@@ -146,7 +150,12 @@ impl AuthMiddleware {
         let is_allowed = self.is_operation(request)
             && self.authenticator.with_settings(|settings| {
                 let mut requirement = Requirement::default();
-                requirement.add_grpc_method(request.uri().path(), request, settings);
+                requirement.add_grpc_method(
+                    request.uri().path(),
+                    request,
+                    settings,
+                    self.own.operations(),
+                );
                 settings.is_some() && !requirement.needs_token
             });
         if is_allowed {

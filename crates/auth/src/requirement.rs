@@ -104,18 +104,22 @@ impl Requirement {
     }
 
     /// Adds the rule in the settings for a gRPC method that a request calls. A catch-all is no rule for
-    /// the method. A method that manages users has the same demands as at the user service.
+    /// the method. A [managed](Operation::managed) method of `operations` has the same demands as at its service.
     pub fn add_grpc_method<B>(
         &mut self,
         path: &str,
         request: &Request<B>,
         settings: Option<&AuthSettings>,
+        operations: &[Operation],
     ) {
         let Some(settings) = settings else {
             return;
         };
+        let managed = operations
+            .iter()
+            .find(|operation| operation.is_managed(path));
         for host in settings.access.hosts_of(request).iter() {
-            if let Some(operation) = Operation::of_managed_method(path) {
+            if let Some(operation) = managed {
                 self.add_operation(operation, (&Method::POST, path), path, host, settings);
                 continue;
             }

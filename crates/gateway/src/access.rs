@@ -6,25 +6,17 @@ use std::collections::BTreeMap;
 use catena_app::{
     Access,
     auth::{AccessRules, Operation},
-    module::Module,
+    module::{Module, rest::DefaultAccess},
 };
 use http::Method;
 
 use crate::{
     annotated_routes, config_api,
-    endpoints::{PROMETHEUS_TARGETS, TABLE, matches},
+    endpoints::{Endpoint, Group, PROMETHEUS_TARGETS, ServiceRoutes, matches},
 };
 
-/// The public pages that a broad rule may close, because no client depends on them.
-const PAGES: [&str; 5] = [
-    "/ping",
-    "/openapi.json",
-    "/docs",
-    "/docs/page.js",
-    "/chat/page.js",
-];
-
-/// The rules that both ports have, by path.
+/// The rules that both ports have, by path. A broad rule may close these pages, because no client depends on
+/// them.
 const BOTH_PORTS: [(&str, Access); 4] = [
     ("/ping", Access::Public),
     ("/openapi.json", Access::Public),
@@ -33,11 +25,9 @@ const BOTH_PORTS: [(&str, Access); 4] = [
 ];
 
 /// The other rules of the public port.
-const PUBLIC_PORT: [(&str, Access); 4] = [
+const PUBLIC_PORT: [(&str, Access); 2] = [
     ("/auth/{action}", Access::Public),
     ("/.well-known/jwks.json", Access::Public),
-    ("/chat", Access::PublicPage),
-    ("/chat/page.js", Access::Public),
 ];
 
 /// The other rules of the admin port. `catena-app` has the rule for `/metrics`.
@@ -60,17 +50,25 @@ pub(crate) fn with_admin_defaults(mut all: AccessRules) -> AccessRules {
 }
 
 /// Adds the rules, endpoints and operations of the public port.
-pub(crate) fn with_defaults(mut all: AccessRules) -> AccessRules {
+pub(crate) fn with_defaults(mut all: AccessRules, services: &ServiceRoutes) -> AccessRules {
     for (path, access) in BOTH_PORTS.into_iter().chain(PUBLIC_PORT) {
         all = all.with(path, access);
     }
-    let paths = PUBLIC_PORT.into_iter().map(|(path, _)| path);
-    let paths = paths.chain(TABLE.iter().map(|route| route.path));
-    for path in paths.filter(|path| !PAGES.contains(path)) {
+    for (path, _) in PUBLIC_PORT {
         all = all.with_own_endpoint(path);
     }
-    all.with_operations(Operation::of_user_service())
-        .with_operations(Operation::of_chat_service())
+
+    for endpoint in services.with_own_endpoints() {
+        if endpoint.access != DefaultAccess::Token {
+            all = all.with(endpoint.path, endpoint.access.into());
+        }
+        let is_page = endpoint.access == DefaultAccess::Public
+            || BOTH_PORTS.iter().any(|(path, _)| *path == endpoint.path);
+        if !is_page {
+            all = all.with_own_endpoint(endpoint.path);
+        }
+    }
+    all.with_operations(services.operations().to_vec())
 }
 
 /// The operations that a built-in service declares with the annotations `google.api.http`. Invalid
@@ -109,7 +107,15 @@ fn without_fields(template: &str) -> String {
     path.replace("**", "*").replace('*', "{}")
 }
 
-/// The access rule for the path of a route.
+/// The default access of an endpoint.
+pub(crate) fn of_endpoint(endpoint: &Endpoint) -> Access {
+    match endpoint.group {
+        Group::Service(_) => endpoint.access.into(),
+        _ => of_path(endpoint.path),
+    }
+}
+
+/// The default access of a path that no service has a handler for.
 pub(crate) fn of_path(path: &str) -> Access {
     // These are the rules that `catena-app` sets for all services.
     let common = [

@@ -16,8 +16,9 @@ use catena_config::ConfigCenter;
 pub use crate::config_api::{PREFIX as CONFIG_PREFIX, router as config_router};
 use crate::{
     LiveFeatures, NAME, access, config_api,
+    endpoints::{Group, own_endpoints},
     gateway::with_fallbacks,
-    routes::{self, Group, openapi, prometheus},
+    routes::{openapi, ping, prometheus},
 };
 
 /// The name of the setting with the address.
@@ -31,19 +32,21 @@ pub const LISTEN_FLAG: &str = "--gateway-admin-listen";
 /// The admin port of a gateway, for [`Service::admin`].
 #[inline]
 pub fn definition(app: &App, center: ConfigCenter, features: &LiveFeatures) -> Service {
-    let groups = vec![
-        Group::Process,
-        Group::Documentation,
-        Group::Metrics,
-        Group::Config,
-    ];
-    let router = routes::router(None)
+    let is_served = |group| !matches!(group, Group::Jobs | Group::Login);
+    let endpoints: Vec<_> = own_endpoints()
+        .filter(|endpoint| is_served(endpoint.group))
+        .collect();
+    let router = ping::router()
         .merge(config_api::router(center, app.closing()))
         .merge(prometheus::router(app.registry()))
-        .merge(openapi::admin_router(groups, app.authenticator().is_some()));
+        .merge(openapi::admin_router(
+            endpoints.clone(),
+            app.authenticator().is_some(),
+        ));
+    let router = features.idempotency_keys.wrap(router, &endpoints);
 
     Service::new(NAME)
-        .http(with_fallbacks(features.idempotency_keys.wrap(router)))
+        .http(with_fallbacks(router, &endpoints))
         .compression(features.web.compression.clone())
         .without_time_limit(config_api::PREFIX)
         .without_time_limit(prometheus::PATH)

@@ -1,5 +1,7 @@
 //! The gateway as a service of `catena-app`.
 
+use std::sync::Arc;
+
 use axum::{
     Router,
     body::Body,
@@ -16,8 +18,8 @@ use http::{Method, Request, StatusCode, Uri};
 use tower::{ServiceExt, util::MapRequestLayer};
 
 use crate::{
-    LiveFeatures, UserClient, access,
-    endpoints::{self, Group},
+    LiveFeatures, access,
+    endpoints::{self, Endpoint, Group, ServiceRoutes},
     routes,
 };
 
@@ -34,19 +36,11 @@ pub const MIDDLEWARE: [(&str, &[&str]); 4] = [
     ),
 ];
 
-/// The gateway as a service, for [`App::start`](catena_app::App::start). `more` are additional
-/// routes, and `live` are the features that configuration documents can change. With `live`, it
-/// must be called within a tokio runtime, and only the [admin port](crate::admin) serves `/metrics`.
-pub fn definition(users: UserClient, more: Router, live: Option<LiveFeatures>) -> Service {
-    definition_of(Some(users), more, live)
-}
-
-/// Like [`definition`], for a gateway that may lack the routes of the user service.
-pub(crate) fn definition_of(
-    users: Option<UserClient>,
-    more: Router,
-    live: Option<LiveFeatures>,
-) -> Service {
+/// The gateway as a service, for [`App::start`](catena_app::App::start). `more` has the handlers of
+/// `services`, and any further routes. `live` are the features that configuration documents can change. With
+/// `live`, it must be called within a tokio runtime, and only the [admin port](crate::admin) serves `/metrics`.
+pub fn definition(services: ServiceRoutes, more: Router, live: Option<LiveFeatures>) -> Service {
+    let endpoints = services.with_own_endpoints();
     let more = match &live {
         Some(live) => {
             let more = more.merge(live.jobs.router());
@@ -56,39 +50,47 @@ pub(crate) fn definition_of(
         None => more,
     };
 
-    let router: Router = routes::router(users).merge(more);
+    let router: Router = routes::ping::router().merge(more);
     let finder = route_finder(router.clone());
     if let Some(live) = &live {
-        live.routing.served.get_or_init(|| served_groups(&finder));
+        live.routing
+            .served
+            .get_or_init(|| served_groups(&finder, &endpoints));
     }
 
-    let router = with_fallbacks(router);
+    let router = with_fallbacks(router, &endpoints);
 
     let mut service = Service::new("gateway");
     service = match live {
         None => service.http(router),
         Some(live) => service
-            .http_handler(live.handler(router))
+            .http_handler(live.handler(router, &endpoints))
             .find_rules(live.find_rules())
             .cors(live.web.cors.clone())
             .compression(live.web.compression)
             .without_metrics(),
     };
-    service.map_access(access::with_defaults)
+    for stream in endpoints.iter().filter(|endpoint| endpoint.is_stream) {
+        service = service.without_time_limit(stream.path);
+    }
+    service.map_access(|rules| access::with_defaults(rules, &services))
 }
 
 /// Adds the responses for unknown paths and methods.
-pub(crate) fn with_fallbacks(router: Router) -> Router {
+pub(crate) fn with_fallbacks(router: Router, endpoints: &[Endpoint]) -> Router {
+    let endpoints: Arc<[Endpoint]> = endpoints.into();
     let finder = route_finder(router.clone());
     router
-        .fallback(move |method: Method, uri: Uri| route_not_found(method, uri, finder.clone()))
+        .fallback(move |method: Method, uri: Uri| {
+            route_not_found(method, uri, finder.clone(), endpoints.clone())
+        })
         .method_not_allowed_fallback(method_not_allowed)
 }
 
 /// The groups of the table in which a [`route_finder`] has a route.
-fn served_groups(finder: &Router) -> Vec<Group> {
+fn served_groups(finder: &Router, endpoints: &[Endpoint]) -> Vec<Group> {
     let finder = finder.clone().fallback(async || StatusCode::NOT_FOUND);
-    let served = endpoints::DOCUMENTED.iter().filter_map(|route| {
+    let served = endpoints.iter().filter_map(|route| {
         let request = Request::get(route.path.replace(['{', '}'], "")).method(route.method);
         let request = request.body(Body::empty()).ok()?;
         // The finder calls no handler, so it never waits.
@@ -109,8 +111,13 @@ fn route_finder(router: Router) -> Router {
 
 /// Responds with 404, or with a redirect if a route exists that differs only in the trailing slash.
 /// As in Gin, the redirect is 301 for reads and 307 for writes, which keeps the method.
-async fn route_not_found(method: Method, uri: Uri, finder: Router) -> Response {
-    match toggle_trailing_slash(&uri, finder).await {
+async fn route_not_found(
+    method: Method,
+    uri: Uri,
+    finder: Router,
+    endpoints: Arc<[Endpoint]>,
+) -> Response {
+    match toggle_trailing_slash(&uri, finder, &endpoints).await {
         Some(target) if matches!(method, Method::GET | Method::HEAD) => {
             let mut response = Redirect::permanent(&target).into_response();
             *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
@@ -123,14 +130,18 @@ async fn route_not_found(method: Method, uri: Uri, finder: Router) -> Response {
 
 /// The target with a trailing slash added or removed, if the gateway serves a route that matches
 /// the result.
-async fn toggle_trailing_slash(uri: &Uri, finder: Router) -> Option<String> {
+async fn toggle_trailing_slash(
+    uri: &Uri,
+    finder: Router,
+    endpoints: &[Endpoint],
+) -> Option<String> {
     let path = uri.path();
     let other = match path.strip_suffix('/') {
         Some(shorter) => shorter.to_owned(),
         None => format!("{path}/"),
     };
 
-    let mut known = endpoints::DOCUMENTED.iter();
+    let mut known = endpoints.iter();
     let known = known.find(|route| endpoints::matches(route.path, &other))?;
     // Every gateway serves the routes of the process. `finder` does not have those that the
     // middleware serves before the router.
@@ -165,16 +176,17 @@ mod tests {
 
     #[tokio::test]
     async fn redirects_lead_only_to_routes_that_are_served() {
-        let router = Router::new().route("/users", post(async || "not called"));
+        let router = Router::new().route("/auth/login", post(async || "not called"));
         let finder = route_finder(router);
+        let endpoints = ServiceRoutes::default().with_own_endpoints();
         for (target, other) in [
-            ("/users/?limit=5", Some("/users?limit=5")),
+            ("/auth/login/?a=5", Some("/auth/login?a=5")),
             ("/healthz/", Some("/healthz")),
-            ("/chat/", None),
+            ("/docs/", None),
             ("/unknown/", None),
         ] {
             let uri = Uri::from_static(target);
-            let found = toggle_trailing_slash(&uri, finder.clone()).await;
+            let found = toggle_trailing_slash(&uri, finder.clone(), &endpoints).await;
             assert_eq!(found.as_deref(), other);
         }
     }

@@ -14,6 +14,7 @@ use tower::util::MapRequestLayer;
 
 use crate::{
     LiveFeatureSettings,
+    endpoints::Endpoint,
     idempotency::IdempotencyKeys,
     jobs::Jobs,
     policies::Policies,
@@ -103,8 +104,8 @@ impl LiveFeatures {
     /// its handlers must call [`record_route`], which sets the route for logs and metrics.
     ///
     /// Also starts to run jobs, which use the same routes.
-    pub(crate) fn handler(&self, router: Router) -> RequestHandler {
-        let with_keys = self.idempotency_keys.wrap(router.clone());
+    pub(crate) fn handler(&self, router: Router, endpoints: &[Endpoint]) -> RequestHandler {
+        let with_keys = self.idempotency_keys.wrap(router.clone(), endpoints);
         // If a response is stored for the key, the handler does not run, and cannot record its
         // route.
         let with_keys = with_keys.route_layer(MapRequestLayer::new(record_route));

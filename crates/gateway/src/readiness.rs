@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use catena_api::user::users_server::Users;
 use catena_app::{
     App, Discovery, ServiceName, StartError,
     module::{Context, Offer},
@@ -18,7 +17,7 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// The readiness check that fails until the gateway has something to pass requests on to.
 const DISCOVERY_CHECK: &str = "discovery";
 
-/// Interval between checks whether the user service has an instance.
+/// Interval between checks whether a channel has an instance.
 const DISCOVERY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Adds the readiness check, unless there is nothing to wait for.
@@ -28,15 +27,16 @@ pub(crate) fn wait_for_upstreams(
     has_routes: CancellationToken,
 ) -> Result<(), StartError> {
     let app = context.app();
-    let mut routed = context.modules().to_vec();
-    routed.retain(|module| !module.grpc_services().is_empty() && offer.has(module.name()));
-
-    let awaited = match routed.first() {
-        _ if context.local::<dyn Users>().is_some() => return Ok(()),
-        _ if offer.has("user") => "user",
-        Some(module) => module.name(),
-        None => return Ok(()),
+    let mut offered = context.modules().to_vec();
+    offered.retain(|module| module.has_routes() && offer.has(module.name()));
+    let Some(first) = offered
+        .first()
+        .filter(|first| !context.has_started(**first))
+    else {
+        return Ok(());
     };
+
+    let awaited = first.name();
     let problem = format!(
         "the gateway has no routes, and no instance of the service {awaited:?} is known yet: publish routes, or start one with \
          `catena run {awaited}`"
@@ -45,28 +45,35 @@ pub(crate) fn wait_for_upstreams(
     app.assign_check(DISCOVERY_CHECK, NAME);
     app.health().set(DISCOVERY_CHECK, Err(problem));
 
-    let users = offer
-        .has("user")
-        .then(|| app.built_in_channel("user"))
-        .transpose()?;
-    let routed = routed
-        .iter()
-        .map(|module| ServiceName::new(module.registered_name()));
-    let routed = routed.collect::<Result<_, _>>()?;
-    context.spawn(pass_discovery_check(app.clone(), users, routed, has_routes));
+    // Handlers have a channel anyway, and it knows the cached instances while the store is down.
+    let mut channels = Vec::new();
+    let mut routed = Vec::new();
+    for module in offered {
+        if module.routes().is_some() {
+            channels.push(app.built_in_channel(module.registered_name())?);
+        } else {
+            routed.push(ServiceName::new(module.registered_name())?);
+        }
+    }
+    context.spawn(pass_discovery_check(
+        app.clone(),
+        channels,
+        routed,
+        has_routes,
+    ));
     Ok(())
 }
 
 /// Waits for the first instance or route. If all of them leave later, the gateway stays ready.
-/// `routed` are the other built-in services that have routes.
+/// `routed` are the built-in services that have only annotated routes.
 async fn pass_discovery_check(
     app: App,
-    users: Option<Channel>,
+    channels: Vec<Channel>,
     routed: Vec<ServiceName>,
     has_routes: CancellationToken,
 ) {
     let has_instance = async {
-        while !users.as_ref().is_some_and(has_started_instance) {
+        while !channels.iter().any(has_started_instance) {
             tokio::time::sleep(DISCOVERY_INTERVAL).await;
         }
     };

@@ -4,7 +4,7 @@ pub use catena_transcode::{
     DescriptorSets, GrpcMethod, Transcoder, UNKNOWN_METHOD, WEBSOCKET_REQUIRED,
 };
 
-use crate::endpoints::TABLE;
+use crate::endpoints::ServiceRoutes;
 
 /// Lists the routes that the annotations `google.api.http` of gRPC services declare: the HTTP
 /// method, the path, and the gRPC method as `package.Service/Method`.
@@ -22,5 +22,6 @@ pub fn annotated_routes(
 
 /// The paths that no annotation may hide.
 pub(crate) fn own_paths() -> Vec<&'static str> {
-    TABLE.iter().map(|route| route.path).collect()
+    let own = ServiceRoutes::default().with_own_endpoints();
+    own.iter().map(|route| route.path).collect()
 }

@@ -8,9 +8,13 @@ use std::{
 use axum::{Router, body::Body};
 use catena_api::example::{UserRequest, user_service_client::UserServiceClient};
 use catena_app::ProcessState;
-use catena_gateway::UserClient;
+use catena_gateway::ServiceRoutes;
 use catena_middleware::{
     Error, Health, Outbound, RouteLimits, chain::ChainService, observe::RequestMetrics,
+};
+use catena_services::user::{
+    UserModule,
+    rest::{self, UserClient},
 };
 use catena_telemetry::metrics::Registry;
 use framework::wait_until;
@@ -173,13 +177,17 @@ fn gateway_recording(recorded: Arc<Mutex<Option<HeaderMap>>>) -> ChainService<Ro
     let registry = Arc::new(Registry::new().unwrap());
     let metrics = Arc::new(RequestMetrics::register(&registry).unwrap());
     let users = UserClient::remote(Outbound::new(LONG_TIMEOUT).transport(service));
-    catena_gateway::definition(users, Router::new(), None)
-        .route_limits(RouteLimits {
-            default: Some(LONG_TIMEOUT),
-            prefixes: Vec::new(),
-        })
-        .into_chained(&ProcessState::new(Health::new(), registry, metrics))
-        .unwrap()
+    catena_gateway::definition(
+        ServiceRoutes::new(&[&UserModule], |_| true),
+        rest::router(users),
+        None,
+    )
+    .route_limits(RouteLimits {
+        default: Some(LONG_TIMEOUT),
+        prefixes: Vec::new(),
+    })
+    .into_chained(&ProcessState::new(Health::new(), registry, metrics))
+    .unwrap()
 }
 
 #[tokio::test]

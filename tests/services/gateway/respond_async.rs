@@ -4,10 +4,15 @@ use std::{net::TcpListener, sync::Arc};
 
 use axum::{Router, http::HeaderMap, routing::post};
 use catena_app::{
-    App,
+    App, RunningService, StartError,
     auth::{self, Account, Accounts, SCOPE_MISSING, TOKEN_INVALID},
+    module::{
+        Context, Module,
+        rest::{DocumentedRoute, Routes},
+    },
 };
 use catena_client::{Kv, request};
+use catena_gateway::ServiceRoutes;
 use catena_middleware::admit::body::BodyLimits;
 use framework::wait_until;
 use serde_json::{Value, json};
@@ -21,9 +26,39 @@ use crate::fixture::{
 const JSON: (&str, &str) = ("content-type", "application/json");
 const ASYNC: (&str, &str) = ("prefer", "respond-async");
 
-/// A route of the gateway that accepts idempotency keys. The gateways of these tests have no other
-/// handler for it.
-const WITH_KEY: &str = "/v1/config/{ns}/{app}/{doc}/rollback";
+/// A route that accepts idempotency keys, because a service declares it.
+static WITH_KEY: DocumentedRoute = DocumentedRoute::new("POST", "/work/once", "work once");
+
+struct WorkModule;
+
+#[tonic::async_trait]
+impl Module for WorkModule {
+    fn name(&self) -> &'static str {
+        "work"
+    }
+
+    fn title(&self) -> &'static str {
+        "Work"
+    }
+
+    fn serves(&self) -> &'static str {
+        "work"
+    }
+
+    fn routes(&self) -> Option<&'static Routes> {
+        static ROUTES: Routes = Routes {
+            tag: "work",
+            table: &[&WITH_KEY],
+            operations: Vec::new,
+            handlers: |_, _| unreachable!("`work_routes` has the handler"),
+        };
+        Some(&ROUTES)
+    }
+
+    async fn start(&self, _context: &Context<'_>) -> Result<RunningService, StartError> {
+        unreachable!("only the gateway runs")
+    }
+}
 
 /// More jobs than a gateway runs at once.
 const MANY: usize = 20;
@@ -37,6 +72,7 @@ async fn start_with_policy(kv: &Arc<dyn Kv>, policy: Value) -> Killable<TestGate
     let options = Options {
         store: Some(kv.clone()),
         routes: Some(work_routes),
+        services: ServiceRoutes::new(&[&WorkModule], |_| true),
         body: BodyLimits {
             bytes_max: 4 << 20,
             ..BodyLimits::default()
@@ -61,7 +97,7 @@ fn work_routes(_app: &App, gate: &Gate) -> Router {
     };
     Router::new()
         .route("/work", post(work.clone()))
-        .route(WITH_KEY, post(work))
+        .route(WITH_KEY.path, post(work))
 }
 
 /// Creates a job, and returns its path.
@@ -179,7 +215,7 @@ async fn the_idempotency_key_of_a_job_has_the_lease_of_its_claim() {
     let (_store, kv) = start_store().await;
     let killed = start(&kv).await;
     let mut client = killed.client().await;
-    let path = "/v1/config/default/shop/main.yaml/rollback";
+    let path = WITH_KEY.path;
     let accepted = client.call_with("POST", path, &[JSON, ASYNC], "{}").await;
     let job = location(&accepted);
     killed.gate.wait_for_request().await;

@@ -151,25 +151,3 @@ async fn validation_messages_are_in_chinese_on_request() {
         );
     }
 }
-
-/// The route table has all operations on users.
-#[test]
-fn route_table_has_all_user_operations() {
-    let table = catena_gateway::routes::TABLE;
-    let has = |method: &str, path: &str| {
-        table
-            .iter()
-            .any(|route| (route.method, route.path) == (method, path))
-    };
-
-    for (method, path) in [
-        ("POST", "/users"),
-        ("GET", "/users/{id}"),
-        ("GET", "/users"),
-        ("PUT", "/users/{id}"),
-        ("PATCH", "/users/{id}"),
-        ("DELETE", "/users/{id}"),
-    ] {
-        assert!(has(method, path), "{method} {path}");
-    }
-}

@@ -37,6 +37,8 @@ pub struct Host {
     operations: fn(&dyn Module) -> Vec<Operation>,
     /// What the process and its services provide to other services.
     provided: Mutex<Extensions>,
+    /// The names of the services that have started.
+    started: Mutex<Vec<&'static str>>,
     /// What runs after shutdown, the last entry first.
     cleanups: Mutex<Vec<BoxFuture<'static, ()>>>,
 }
@@ -58,6 +60,7 @@ impl Host {
             log_levels: Arc::new(LogLevels::new(log_level)),
             operations,
             provided: Mutex::default(),
+            started: Mutex::default(),
             cleanups: Mutex::default(),
         }
     }
@@ -80,6 +83,7 @@ impl Host {
             settings: ModuleSettings::of(module, &self.values),
         };
         let running = module.start(&context).await?;
+        self.started.lock().push(module.name());
         if let Some(directory) = module.data_directory(&context.settings) {
             let resources = &self.app.inner.resources;
             resources.add_directory(module.registered_name(), &directory);
@@ -105,23 +109,6 @@ pub struct Urls {
     pub main: String,
     /// Its admin port, if it has one.
     pub admin: Option<String>,
-}
-
-/// A gRPC service for callers in the same process.
-pub struct Local<T: ?Sized> {
-    /// The methods.
-    pub service: Arc<T>,
-    /// The time limit of calls, which the caller sets.
-    pub outbound: Outbound,
-}
-
-impl<T: ?Sized> Clone for Local<T> {
-    fn clone(&self) -> Self {
-        Self {
-            service: self.service.clone(),
-            outbound: self.outbound.clone(),
-        }
-    }
 }
 
 /// What a service needs to start.
@@ -153,21 +140,21 @@ impl Context<'_> {
         &self.app().inner.settings.keyring
     }
 
-    /// The value of this type from [`Host::pass`].
+    /// The value of this type from [`Host::pass`] or [`provide`](Self::provide).
     pub fn argument<T: Clone + Send + Sync + 'static>(&self) -> Result<T, StartError> {
         let (service, needed) = (self.module.name(), std::any::type_name::<T>());
         let value = self.host.provided.lock().get::<T>().cloned();
         value.ok_or_else(|| StartError::Setting(format!("{service} cannot start without {needed}")))
     }
 
-    /// Lets services that start later in this process call a gRPC service without a socket.
-    pub fn provide<T: ?Sized + Send + Sync + 'static>(&self, service: Local<T>) {
-        self.host.provided.lock().insert(service);
+    /// Passes a value to the services that start later in this process, such as a client that needs no socket.
+    pub fn provide<T: Clone + Send + Sync + 'static>(&self, value: T) {
+        self.host.pass(value);
     }
 
-    /// A gRPC service that runs in this process.
-    pub fn local<T: ?Sized + Send + Sync + 'static>(&self) -> Option<Local<T>> {
-        self.host.provided.lock().get().cloned()
+    /// Whether a service has started in this process.
+    pub fn has_started(&self, module: &dyn Module) -> bool {
+        self.host.started.lock().contains(&module.name())
     }
 
     /// Runs a future when all services of the process have stopped, for example to close a

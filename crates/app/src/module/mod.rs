@@ -8,6 +8,7 @@
 //! | [`name`](Module::name), [`settings`](Module::settings) | the flags, variables and file keys of `run`; `config explain`; the reference |
 //! | [`start`](Module::start) | `run`, `up`, `dev` |
 //! | [`grpc_services`](Module::grpc_services) with `google.api.http` options | the routes and `/openapi.json` of every gateway |
+//! | [`routes`](Module::routes), with their default access | the handlers and `/openapi.json` of every gateway |
 //! | settings that are [`live`](Key::live), [`tables`](Module::tables) | the service while it runs; `ctl config put`, which refuses what the service would reject |
 //! | [`names`](Module::names), [`known_names`](Module::known_names) | each publication of a document, to find typos |
 //! | [`check`](Module::check), [`examine`](Module::examine) | `doctor` |
@@ -30,6 +31,7 @@ mod log_levels;
 mod module;
 mod offer;
 pub mod program;
+pub mod rest;
 mod review;
 mod settings;
 mod shared_key;
@@ -41,7 +43,7 @@ pub use catena_config::{Reader, Result as DocumentResult};
 pub use clap;
 pub use documents::{Documents, config_center, verified_author};
 pub use finding::{Finding, Severity};
-pub use host::{Context, Host, Local, Urls};
+pub use host::{Context, Host, Urls};
 pub use module::{DatabaseFile, Examples, Module, Placement, PortFlag, RootKeys};
 pub use offer::{Offer, record_setting};
 pub use review::{KnownNames, Lookup, Names, main_name};

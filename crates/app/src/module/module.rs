@@ -66,9 +66,14 @@ pub trait Module: Sync {
         &[]
     }
 
+    /// Its routes that have handlers of their own in each gateway.
+    fn routes(&self) -> Option<&'static super::rest::Routes> {
+        None
+    }
+
     /// Whether gateways have routes to it, unless their [`Offer`](super::Offer) leaves it out.
     fn has_routes(&self) -> bool {
-        !self.grpc_services().is_empty()
+        self.routes().is_some() || !self.grpc_services().is_empty()
     }
 
     /// Checks the settings together, if the service is to run.

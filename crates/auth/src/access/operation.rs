@@ -1,7 +1,5 @@
 //! [`Operation`]: the requests that do the same in a built-in service.
 
-use std::sync::LazyLock;
-
 use catena_middleware::protocol::is_websocket;
 use http::{Method, Request};
 
@@ -30,52 +28,31 @@ impl Operation {
         }
     }
 
-    /// The operations of the user service.
-    pub fn of_user_service() -> Vec<Self> {
-        let operation = |name: &str, method, path: &str| {
-            let grpc_method = format!("catena.user.v1.Users/{name}");
-            Self::new(&grpc_method, vec![(method, path.to_owned())])
-        };
-        let managed = |name, method, path| {
-            let mut operation = operation(name, method, path);
-            let paths = operation.requests().map(|(_, path)| path.to_owned());
-            operation.managed_paths = paths.collect();
-            operation
-        };
-
-        // The further paths return no email address.
-        let mut get = managed("Get", Method::GET, "/users/{}");
-        get.routes.push((Method::GET, "/user/{}".to_owned()));
-        get.grpc_paths.push("/example.UserService/GetUser".into());
-
-        vec![
-            get,
-            operation("Create", Method::POST, "/users"),
-            managed("List", Method::GET, "/users"),
-            managed("Update", Method::PUT, "/users/{}"),
-            managed("Patch", Method::PATCH, "/users/{}"),
-            managed("Delete", Method::DELETE, "/users/{}"),
-        ]
+    /// Makes the paths that it has so far need a scope of the setting `manage-users`.
+    #[must_use]
+    pub fn managed(mut self) -> Self {
+        self.managed_paths = self.requests().map(|(_, path)| path.to_owned()).collect();
+        self
     }
 
-    /// The operation of a gRPC method to which `manage-users` applies.
-    pub(crate) fn of_managed_method(path: &str) -> Option<&'static Self> {
-        static ALL: LazyLock<Vec<Operation>> = LazyLock::new(Operation::of_user_service);
-        ALL.iter().find(|operation| operation.is_managed(path))
+    /// Adds the paths of another operation, which does the same.
+    #[must_use]
+    pub fn and(mut self, other: Self) -> Self {
+        self.grpc_paths.extend(other.grpc_paths);
+        self.routes.extend(other.routes);
+        self
+    }
+
+    /// Makes only WebSockets at its routes the operation, and not the pages at the same paths.
+    #[must_use]
+    pub fn websocket(mut self) -> Self {
+        self.is_websocket = true;
+        self
     }
 
     /// Whether `manage-users` applies to a path of [`requests`](Self::requests).
     pub(crate) fn is_managed(&self, path: &str) -> bool {
         self.managed_paths.iter().any(|managed| managed == path)
-    }
-
-    /// The operation of the chat service.
-    pub fn of_chat_service() -> Vec<Self> {
-        let routes = vec![(Method::GET, "/chat".to_owned())];
-        vec![Self {
-            is_websocket: true,
-            ..Self::new("example.ChatService/BidirectionalChat", routes)
-        }]
     }
 
     /// The methods and paths of the operation.

@@ -82,7 +82,7 @@ impl AccessRules {
     #[must_use]
     pub fn with(mut self, path: &str, access: Access) -> Self {
         let Some(pattern) = PathPattern::parse(&normalize(path)) else {
-            panic!("{path:?} is not a path such as /users/{{id}}");
+            panic!("{path:?} is not a path such as /items/{{id}}");
         };
 
         if let Some(warning) = pattern.warning() {
@@ -108,7 +108,7 @@ impl AccessRules {
     #[must_use]
     pub fn with_own_endpoint(mut self, path: &str) -> Self {
         let is_valid = self.own_endpoints.set(path, ());
-        assert!(is_valid, "{path:?} is not a path such as /users/{{id}}");
+        assert!(is_valid, "{path:?} is not a path such as /items/{{id}}");
         self
     }
 
@@ -424,7 +424,7 @@ impl Fields {
         }
 
         let path =
-            PathPattern::parse(&path).ok_or("a path such as /users/{id} or /files/{*rest}")?;
+            PathPattern::parse(&path).ok_or("a path such as /items/{id} or /files/{*rest}")?;
         let methods = Methods::parse(&self.methods).ok_or("HTTP methods such as GET")?;
         let mut check = RuleCheck::new(&path, &methods);
         if is_ambiguous {

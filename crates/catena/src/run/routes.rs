@@ -94,10 +94,11 @@ async fn print(settings: &RunSettings, request: Option<Request<()>>) -> Result<(
         .services_ca(settings.values.text("services-ca"));
     let app = App::with_store(kv.clone(), client_settings)?;
 
-    let offered = read_offered(settings, &*kv).await;
+    let offer = read_offer(settings, &*kv).await;
     let setup = Setup::new(
         &settings.values,
-        &offered,
+        modules::all(),
+        &offer,
         read_auth(settings, kv.clone()).await?,
     );
     let tables = stored.documents.tables.clone();
@@ -236,7 +237,7 @@ async fn read_auth(settings: &RunSettings, kv: Arc<dyn Kv>) -> Result<Option<Aut
 }
 
 /// The built-in services that the gateways have routes to.
-async fn read_offered(settings: &RunSettings, kv: &dyn Kv) -> Vec<&'static dyn Module> {
+async fn read_offer(settings: &RunSettings, kv: &dyn Kv) -> Offer {
     let offer = match settings.values.given(Offer::SETTING) {
         Some(_) => None,
         // The user may lack the right to read it.
@@ -244,7 +245,5 @@ async fn read_offered(settings: &RunSettings, kv: &dyn Kv) -> Vec<&'static dyn M
             .await
             .ok(),
     };
-    let offer = offer.unwrap_or_else(|| Offer::of(&settings.values));
-    let all = modules::all().iter().copied();
-    all.filter(|module| !offer.omits(*module)).collect()
+    offer.unwrap_or_else(|| Offer::of(&settings.values))
 }

@@ -60,17 +60,11 @@ impl Surveyor {
         let offer = Offer::read(&*store.reader(), store.namespace())
             .await
             .map_err(unavailable)?;
-        let offered = Vec::from_iter(
-            self.modules
-                .iter()
-                .copied()
-                .filter(|module| !offer.omits(*module)),
-        );
         let authenticator = self.app.authenticator();
         let auth = authenticator
             .and_then(|authenticator| authenticator.with_settings(|auth| auth.cloned()));
 
-        let setup = Setup::new(&self.values, &offered, auth);
+        let setup = Setup::new(&self.values, self.modules, &offer, auth);
         let mut survey = Survey::new(tables, setup, store.registry()?.clone());
         match failing_settings(processes, GATEWAY) {
             Some(failing) => survey.set_failing_settings(failing),

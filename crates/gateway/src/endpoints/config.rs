@@ -1,12 +1,11 @@
 //! The configuration centre.
 
-use catena_middleware::error::{Reason, reasons};
-use serde_json::{Value, json};
-
-use super::{
-    route::{Content, DocumentedResponse, DocumentedRoute, Group, Parameter},
+use catena_app::module::rest::{
+    Content, DocumentedResponse, DocumentedRoute, Parameter,
     schema::{any, empty, integer, list_of, map_of, object, partial_object, text},
 };
+use catena_middleware::error::{Reason, reasons};
+use serde_json::{Value, json};
 
 pub(crate) static LIST_DOCUMENTS: DocumentedRoute = DocumentedRoute {
     parameters: &[NAMESPACE, APP],
@@ -276,7 +275,7 @@ pub(crate) static PROMOTE_GRAY_RULE: DocumentedRoute = DocumentedRoute {
 };
 
 const fn route(method: &'static str, path: &'static str, about: &'static str) -> DocumentedRoute {
-    DocumentedRoute::new(Group::Config, method, path, about)
+    DocumentedRoute::new(method, path, about)
 }
 
 const NAMESPACE: Parameter = Parameter::path("ns", "the namespace", text);

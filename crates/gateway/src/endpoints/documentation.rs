@@ -1,9 +1,6 @@
 //! The documentation of the routes.
 
-use super::{
-    route::{Content, DocumentedResponse, DocumentedRoute, Group},
-    schema::any,
-};
+use catena_app::module::rest::{Content, DocumentedResponse, DocumentedRoute, schema::any};
 
 pub(crate) static OPENAPI: DocumentedRoute = DocumentedRoute {
     responses: &[DocumentedResponse::new(
@@ -12,7 +9,6 @@ pub(crate) static OPENAPI: DocumentedRoute = DocumentedRoute {
         Some(Content::Json(any)),
     )],
     ..DocumentedRoute::new(
-        Group::Documentation,
         "GET",
         "/openapi.json",
         "the description of the API, for programs",
@@ -25,12 +21,7 @@ pub(crate) static DOCS: DocumentedRoute = DocumentedRoute {
         "the page",
         Some(Content::Text("text/html")),
     )],
-    ..DocumentedRoute::new(
-        Group::Documentation,
-        "GET",
-        "/docs",
-        "the description of the API, for people",
-    )
+    ..DocumentedRoute::new("GET", "/docs", "the description of the API, for people")
 };
 
 pub(crate) static DOCS_SCRIPT: DocumentedRoute = DocumentedRoute {
@@ -39,10 +30,5 @@ pub(crate) static DOCS_SCRIPT: DocumentedRoute = DocumentedRoute {
         "the script",
         Some(Content::Text("text/javascript")),
     )],
-    ..DocumentedRoute::new(
-        Group::Documentation,
-        "GET",
-        "/docs/page.js",
-        "the script of the page `/docs`",
-    )
+    ..DocumentedRoute::new("GET", "/docs/page.js", "the script of the page `/docs`")
 };

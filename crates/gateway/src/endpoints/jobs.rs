@@ -1,12 +1,11 @@
 //! Jobs.
 
-use catena_middleware::error::Reason;
-use serde_json::{Value, json};
-
-use super::{
-    route::{DocumentedResponse, DocumentedRoute, Group, Parameter},
+use catena_app::module::rest::{
+    DocumentedResponse, DocumentedRoute, Parameter,
     schema::{any, integer, map_of, object, text},
 };
+use catena_middleware::error::Reason;
+use serde_json::{Value, json};
 
 /// The job does not exist, has expired, or belongs to another user.
 pub(crate) static JOB_NOT_FOUND: Reason = Reason::new(
@@ -24,7 +23,6 @@ pub(crate) static READ_JOB: DocumentedRoute = DocumentedRoute {
     )],
     errors: &[&JOB_NOT_FOUND],
     ..DocumentedRoute::new(
-        Group::Jobs,
         "GET",
         "/jobs/{id}",
         "read the result of a request with `Prefer: respond-async`",

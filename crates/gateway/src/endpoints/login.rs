@@ -1,16 +1,15 @@
 //! Logins.
 
 use catena_app::auth::{AUTH_NOT_READY, LOGIN_FAILED, TOKEN_INVALID, TOO_MANY_LOGINS};
+use catena_app::module::rest::{
+    Content, DocumentedResponse, DocumentedRoute,
+    schema::{any, integer, list_of, object, of_fields, text},
+};
 use catena_middleware::{
     error::{Reason, reasons},
     validate::{Field, Rule},
 };
 use serde_json::{Value, json};
-
-use super::{
-    route::{Content, DocumentedResponse, DocumentedRoute, Group},
-    schema::{any, integer, list_of, object, of_fields, text},
-};
 
 pub(crate) static USERNAME: Field = Field::new(
     "username",
@@ -43,12 +42,7 @@ pub(crate) static LOG_IN: DocumentedRoute = DocumentedRoute {
         &AUTH_NOT_READY,
         &reasons::UNAVAILABLE,
     ],
-    ..DocumentedRoute::new(
-        Group::Login,
-        "POST",
-        "/auth/login",
-        "log in with a name and a password",
-    )
+    ..DocumentedRoute::new("POST", "/auth/login", "log in with a name and a password")
 };
 
 pub(crate) static REFRESH: DocumentedRoute = DocumentedRoute {
@@ -64,7 +58,6 @@ pub(crate) static REFRESH: DocumentedRoute = DocumentedRoute {
         &reasons::UNAVAILABLE,
     ],
     ..DocumentedRoute::new(
-        Group::Login,
         "POST",
         "/auth/refresh",
         "get new tokens for a refresh token",
@@ -80,7 +73,7 @@ pub(crate) static LOG_OUT: DocumentedRoute = DocumentedRoute {
     )],
     // A refresh token that no longer works is not an error.
     errors: &[&LOGIN_IS_OFF, &AUTH_NOT_READY, &reasons::UNAVAILABLE],
-    ..DocumentedRoute::new(Group::Login, "POST", "/auth/logout", "log out")
+    ..DocumentedRoute::new("POST", "/auth/logout", "log out")
 };
 
 pub(crate) static PUBLIC_KEYS: DocumentedRoute = DocumentedRoute {
@@ -91,7 +84,6 @@ pub(crate) static PUBLIC_KEYS: DocumentedRoute = DocumentedRoute {
     )],
     errors: &[&AUTH_NOT_READY],
     ..DocumentedRoute::new(
-        Group::Login,
         "GET",
         "/.well-known/jwks.json",
         "the keys that verify tokens of this gateway",

@@ -1,11 +1,10 @@
 //! Health and metrics. The middleware serves those of the process.
 
-use serde_json::{Value, json};
-
-use super::{
-    route::{Content, DocumentedResponse, DocumentedRoute, Group},
+use catena_app::module::rest::{
+    Content, DocumentedResponse, DocumentedRoute,
     schema::{list_of, map_of, object, text},
 };
+use serde_json::{Value, json};
 
 /// Paths that always belong to the gateway. Configured routes do not apply to them.
 pub(crate) const RESERVED_PATHS: [&str; 2] = ["/healthz", "/readyz"];
@@ -16,12 +15,7 @@ pub(crate) static HEALTHZ: DocumentedRoute = DocumentedRoute {
         "the process is alive",
         Some(Content::Json(health)),
     )],
-    ..DocumentedRoute::new(
-        Group::Process,
-        "GET",
-        "/healthz",
-        "whether the process is alive",
-    )
+    ..DocumentedRoute::new("GET", "/healthz", "whether the process is alive")
 };
 
 pub(crate) static READYZ: DocumentedRoute = DocumentedRoute {
@@ -30,7 +24,6 @@ pub(crate) static READYZ: DocumentedRoute = DocumentedRoute {
         DocumentedResponse::new(503, "a check fails", Some(Content::Json(health))),
     ],
     ..DocumentedRoute::new(
-        Group::Process,
         "GET",
         "/readyz",
         "whether the process is ready, with all checks",
@@ -43,7 +36,7 @@ pub(crate) static METRICS: DocumentedRoute = DocumentedRoute {
         "the metrics in Prometheus' text format",
         Some(Content::Text("text/plain")),
     )],
-    ..DocumentedRoute::new(Group::Metrics, "GET", "/metrics", "metrics for Prometheus")
+    ..DocumentedRoute::new("GET", "/metrics", "metrics for Prometheus")
 };
 
 pub(crate) static PROMETHEUS_TARGETS: DocumentedRoute = DocumentedRoute {
@@ -53,7 +46,6 @@ pub(crate) static PROMETHEUS_TARGETS: DocumentedRoute = DocumentedRoute {
         Some(Content::Json(target_groups)),
     )],
     ..DocumentedRoute::new(
-        Group::Metrics,
         "GET",
         "/v1/prometheus/targets",
         "the instances of all services, for Prometheus' HTTP service discovery",
@@ -68,4 +60,17 @@ fn target_groups() -> Value {
 
 fn health() -> Value {
     object(json!({"status": text(), "checks": map_of(text())}))
+}
+
+pub(crate) static PING: DocumentedRoute = DocumentedRoute {
+    responses: &[DocumentedResponse::data("the gateway responds", pong)],
+    ..DocumentedRoute::new(
+        "GET",
+        "/ping",
+        "respond with `pong`, without calling a service",
+    )
+};
+
+fn pong() -> Value {
+    object(json!({"message": {"const": "pong"}}))
 }

@@ -28,7 +28,7 @@ use super::{
     records::{IDEMPOTENCY_KEY_IN_USE, JobLease, RUNNING_MAX, Record, Records, RunningRecord},
     response::StoredResponse,
 };
-use crate::{endpoints::DOCUMENTED, policies::Admission};
+use crate::{endpoints::Endpoint, policies::Admission};
 
 /// The number of requests with a key that a user can send at once to one gateway, and again per day
 /// after that. Each key needs space in the store for a day.
@@ -81,18 +81,25 @@ impl IdempotencyKeys {
         }
     }
 
-    /// Puts the routes of a router behind the middleware.
-    pub(crate) fn wrap(&self, router: Router) -> Router {
-        router.layer(from_fn_with_state(self.clone(), handle))
+    /// Puts the routes of a router behind the middleware. `endpoints` tell which of them accept keys.
+    pub(crate) fn wrap(&self, router: Router, endpoints: &[Endpoint]) -> Router {
+        let accepting = endpoints
+            .iter()
+            .copied()
+            .filter(Endpoint::accepts_idempotency_key);
+        router.layer(from_fn_with_state(
+            (self.clone(), accepting.collect()),
+            handle,
+        ))
     }
 }
 
 async fn handle(
-    State(keys): State<IdempotencyKeys>,
+    State((keys, accepting)): State<(IdempotencyKeys, Arc<[Endpoint]>)>,
     request: Request,
     next: Next,
 ) -> Result<Response> {
-    if !request.headers().contains_key(HEADER) || !accepts_key(&request) {
+    if !request.headers().contains_key(HEADER) || !is_one_of(&request, &accepting) {
         return Ok(next.run(request).await);
     }
 
@@ -207,15 +214,13 @@ async fn begin(
     }
 }
 
-/// Whether the route of a request accepts keys.
-fn accepts_key(request: &Request) -> bool {
+fn is_one_of(request: &Request, endpoints: &[Endpoint]) -> bool {
     let Some(path) = request.extensions().get::<MatchedPath>() else {
         return false;
     };
-    let mut accepting = DOCUMENTED
+    endpoints
         .iter()
-        .filter(|route| route.accepts_idempotency_key());
-    accepting.any(|route| route.method == request.method() && route.path == path.as_str())
+        .any(|route| route.method == request.method() && route.path == path.as_str())
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@
 //! | belongs to a request that is still running | 409 |
 //! | belongs to another request | 422 |
 //!
-//! - The gateway's own `POST` and `PATCH` routes for users and configuration documents accept the
-//!   header ([`accepts_idempotency_key`](crate::endpoints::DocumentedRoute::accepts_idempotency_key)).
+//! - The `POST` and `PATCH` routes of built-in handlers and of configuration documents accept the
+//!   header ([`accepts_idempotency_key`](crate::endpoints::Endpoint::accepts_idempotency_key)).
 //! - Each user has separate keys. Without authentication, all clients share them.
 //! - If the client disconnects, the request continues, so that the client gets the response when it
 //!   sends the request again.

@@ -14,12 +14,12 @@ use catena_middleware::observe::AccessFormat;
 
 use super::{start::start, tables};
 use crate::{
-    LiveFeatureSettings, NAME, admin,
+    LiveFeatureSettings, NAME, ServiceRoutes, admin,
     https::{Certificates, redirect_address},
     key_places::KEY_PLACES,
     routing::{EXTERNAL, document::cross_checks, holes},
     settings::{ACCESS_LOG, ACCESS_LOG_FORMAT, GLOBAL_ENDPOINTS, REGION, SETTINGS, START_PAGE},
-    transcode::{annotated_routes, own_paths},
+    transcode::annotated_routes,
 };
 
 /// The gateway.
@@ -131,15 +131,19 @@ impl Module for GatewayModule {
     #[inline]
     async fn known_names(&self, lookup: &Lookup<'_>) -> KnownNames {
         let mut known = KnownNames::default();
+        let unused = lookup.unused().await;
+        let services =
+            ServiceRoutes::new(lookup.modules, |module| !unused.contains(&module.name()));
+        let endpoints = services.with_own_endpoints().into_iter();
         known
             .routes
-            .extend(own_paths().into_iter().map(str::to_owned));
+            .extend(endpoints.map(|endpoint| endpoint.path.to_owned()));
 
-        for module in lookup
+        let offered = lookup
             .modules
             .iter()
-            .filter(|it| !it.grpc_services().is_empty())
-        {
+            .filter(|module| !unused.contains(&module.name()));
+        for module in offered.filter(|module| !module.grpc_services().is_empty()) {
             let annotated = annotated_routes(module.descriptors(), module.grpc_services());
             known
                 .routes

@@ -14,9 +14,9 @@
 //! time.
 
 mod access_log;
-mod clients;
 mod declaration;
 mod own_routes;
+mod redis;
 mod start;
 mod tables;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use catena_app::{
-    RunningService, StartError,
+    Outbound, RunningService, StartError,
     module::{Context, Offer},
 };
 use catena_middleware::{observe::AccessLog, serve::Threads};
@@ -11,14 +11,10 @@ use catena_redis::Redis;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    access_log::open_access_log,
-    clients::{connect_redis, user_client},
-    own_routes::own_routes,
-    tables::table_reader,
+    access_log::open_access_log, own_routes::own_routes, redis::connect_redis, tables::table_reader,
 };
 use crate::{
-    LiveFeatures, NAME, admin, chat,
-    gateway::definition_of,
+    LiveFeatures, NAME, ServiceRoutes, admin, definition,
     https::{Certificates, redirect_address, redirect_service},
     nacos,
     obstacles::Obstacles,
@@ -42,8 +38,8 @@ pub(super) async fn start(context: &Context<'_>) -> Result<RunningService, Start
     ));
     readiness::wait_for_upstreams(context, &offer, has_routes.clone())?;
 
-    let users = offer.has("user").then(|| user_client(context));
-    let (users, outbound) = users.transpose()?.unzip();
+    let services = ServiceRoutes::new(context.modules(), |module| offer.has(module.name()));
+    let outbound = Outbound::default();
     let redis = connect_redis(context)?;
     let features = LiveFeatures::with_redis(app, redis.clone());
     for module in context
@@ -70,7 +66,7 @@ pub(super) async fn start(context: &Context<'_>) -> Result<RunningService, Start
     let holes = Monitor::start(context, center.clone());
     let modules = context.modules().iter().map(|module| module.name());
     let nacos = nacos::Server::new(app, center.clone(), modules.collect());
-    let routes = own_routes(context, &features)?;
+    let routes = own_routes(context, &services, &outbound, &features)?;
     let admin = admin::definition(app, center, &features)
         .listen(&admin::address(context.values()), admin::LISTEN_FLAG)
         .connection_limits(connection_limits(settings))
@@ -86,11 +82,10 @@ pub(super) async fn start(context: &Context<'_>) -> Result<RunningService, Start
     let obstacles = report_obstacles(context, &certificates, redis);
 
     let access_log = open_access_log(context)?;
-    let definition = definition_of(users, routes, Some(features.clone()))
+    let definition = definition(services, routes, Some(features.clone()))
         .threads(Threads::PerCore)
         .connection_limits(connection_limits(settings))
         .limits(limits(settings))
-        .without_time_limit(chat::PATH)
         .access_log(access_log.clone())
         .admin(admin);
 
@@ -100,9 +95,7 @@ pub(super) async fn start(context: &Context<'_>) -> Result<RunningService, Start
         table_reader(context, obstacles.clone()),
         move |running, documents| {
             running.set_limits(limits(&documents.settings));
-            if let Some(outbound) = &outbound {
-                outbound.set_limit(documents.settings.get(&CALL_TIMEOUT));
-            }
+            outbound.set_limit(documents.settings.get(&CALL_TIMEOUT));
             features.apply_with(&documents.tables, route_options(&documents.settings));
             obstacles.apply(&documents.tables);
             holes.apply(&documents.tables);

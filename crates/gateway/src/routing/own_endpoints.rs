@@ -1,7 +1,7 @@
 //! The paths that a route gets only if it names them.
 //!
 //! - Logins carry passwords, so a [broad](is_broad) route does not take them over. Other paths of the
-//!   gateway, such as `/users` and `/docs`, are common in web sites, so any route can have them.
+//!   gateway, such as `/ping` and `/docs`, are common in web sites, so any route can have them.
 //! - Many upstreams serve `/metrics` to everyone. Unless a route names that path, it gets 404.
 
 use std::sync::LazyLock;
@@ -19,17 +19,14 @@ use super::{
     RouteSettings,
     decision::{Choice, Decision},
 };
-use crate::endpoints::{DOCUMENTED, DocumentedRoute, Group, METRICS, PUBLIC_KEYS, RESERVED_PATHS};
+use crate::endpoints::{Endpoint, Group, METRICS, PUBLIC_KEYS, RESERVED_PATHS, ServiceRoutes};
 
-/// One route of the public port for each path.
-static ENDPOINTS: LazyLock<PathTree<Option<&'static DocumentedRoute>>> = LazyLock::new(|| {
+/// One of the gateway's own routes on the public port for each path.
+static ENDPOINTS: LazyLock<PathTree<Option<Endpoint>>> = LazyLock::new(|| {
     let mut tree = PathTree::default();
-    for route in DOCUMENTED
-        .iter()
-        .filter(|route| !route.group.is_management())
-    {
+    for route in ServiceRoutes::default().with_own_endpoints() {
         let path = PathPattern::parse(route.path).expect("the paths of the table are valid");
-        *tree.entry(&path) = Some(*route);
+        *tree.entry(&path) = Some(route);
     }
     tree
 });
@@ -44,9 +41,7 @@ static METRICS_RULE: LazyLock<PathRules<()>> = LazyLock::new(|| {
 /// Whether the gateway answers a path without a built-in service.
 pub(super) fn is_own_path(target: &Uri, served: &[Group]) -> bool {
     let endpoint = ENDPOINTS.find(target.path(), |endpoint| *endpoint);
-    let is_served = endpoint.is_some_and(|endpoint| {
-        served.contains(&endpoint.group) && !matches!(endpoint.group, Group::Users | Group::Chat)
-    });
+    let is_served = endpoint.is_some_and(|endpoint| served.contains(&endpoint.group));
     is_served || may_mean_metrics(target)
 }
 

@@ -5,7 +5,7 @@ use catena_app::module::Values;
 use http::{HeaderValue, Method, Request, Uri, header, uri::Authority};
 
 use super::files::accepts_html;
-use crate::page;
+use catena_app::module::rest::page;
 
 /// The page of `--gateway-start-page`.
 pub(crate) struct StartPage {

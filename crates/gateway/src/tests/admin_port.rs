@@ -9,14 +9,14 @@ use super::{
     },
     own_endpoints::{SITE, start_site},
 };
-use crate::routes::ADMIN_TABLE;
+use crate::admin_endpoints;
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 const DOCUMENTS: &str = "/v1/config/default/shop";
 
 /// The methods and paths of the admin port, and some of Nacos.
 fn management() -> impl Iterator<Item = (&'static str, String)> {
-    let own = ADMIN_TABLE.iter().map(|route| (route.method, route.path));
+    let own = admin_endpoints().map(|route| (route.method, route.path));
     let nacos = ["GET", "POST"].map(|method| (method, "/nacos/v1/cs/configs"));
     own.chain(nacos)
         .map(|(method, path)| (method, path.replace(['{', '}'], "")))

@@ -269,7 +269,7 @@ async fn invalid_annotations_are_refused() {
         (r#"get: "a""#, "not a valid path"),
         (r#"get: "/a/{id}""#, r#"UserRequest has no field "id""#),
         (r#"put: "/a" body: "user""#, r#"has no field "user""#),
-        (r#"get: "/users/{user_id}""#, "would hide"),
+        (r#"get: "/jobs/{user_id}""#, "would hide"),
         (twice, "both declare GET"),
     ] {
         let served = gateway

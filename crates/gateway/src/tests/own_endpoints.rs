@@ -9,7 +9,7 @@ use super::fixture::{
     TestGateway,
     http_client::{Client, VERSIONS, Version},
 };
-use crate::routes::{ADMIN_TABLE, Route, TABLE};
+use crate::{Endpoint, admin_endpoints};
 
 /// The status of the service behind the routes.
 pub(super) const SITE: u16 = 418;
@@ -20,6 +20,10 @@ pub(super) async fn start_site() -> String {
     let router = axum::Router::new().fallback(async || axum::http::StatusCode::IM_A_TEAPOT);
     tokio::spawn(async { axum::serve(listener, router).await });
     url
+}
+
+fn public_endpoints() -> Vec<Endpoint> {
+    super::fixture::routes::services().with_own_endpoints()
 }
 
 /// Patterns that match a path without naming its endpoint.
@@ -48,8 +52,8 @@ fn bearer(settings: &AuthSettings, scopes: &str) -> String {
 }
 
 /// Sends a request to the port of a route. Reads only the head of the response, which can be a stream.
-async fn status(gateway: &TestGateway, route: &Route, authorization: &str) -> u16 {
-    let mut client = if ADMIN_TABLE.iter().any(|other| other.path == route.path) {
+async fn status(gateway: &TestGateway, route: &Endpoint, authorization: &str) -> u16 {
+    let mut client = if admin_endpoints().any(|other| other.path == route.path) {
         gateway.admin_client().await
     } else {
         gateway.client().await
@@ -72,7 +76,7 @@ async fn only_a_rule_that_names_an_endpoint_opens_it() {
     let gateway = TestGateway::with_authentication().await;
     let staff = bearer(&gateway.set_access(json!([])), "staff");
     let mut protected = 0;
-    for route in TABLE.iter().chain(ADMIN_TABLE) {
+    for route in &[public_endpoints(), admin_endpoints().collect()].concat() {
         for token in ["", &staff] {
             gateway.set_access(json!([]));
             let expected = status(&gateway, route, token).await;
@@ -106,7 +110,7 @@ async fn only_a_rule_that_names_an_endpoint_opens_it() {
             );
         }
     }
-    assert!(protected > TABLE.len(), "{protected}");
+    assert!(protected > public_endpoints().len(), "{protected}");
 }
 
 #[tokio::test]
@@ -115,7 +119,7 @@ async fn a_broad_rule_adds_its_scopes_but_leaves_logins_and_health_checks_open()
     let settings = gateway.set_access(json!([{"path": "/{*rest}", "scopes": ["staff"]}]));
     let [admin, both] =
         ["admin metrics", "admin metrics staff"].map(|scopes| bearer(&settings, scopes));
-    for route in TABLE.iter().chain(ADMIN_TABLE) {
+    for route in &[public_endpoints(), admin_endpoints().collect()].concat() {
         let open = ["/auth/", "/jwks.json", "/healthz", "/readyz"];
 
         if open.iter().any(|part| route.path.contains(part)) {
@@ -134,7 +138,7 @@ async fn a_broad_rule_adds_its_scopes_but_leaves_logins_and_health_checks_open()
 async fn only_a_route_that_names_the_login_replaces_its_handler() {
     let (gateway, url) = (TestGateway::with_authentication().await, start_site().await);
     gateway.set_access(json!([{"path": "/{*rest}", "public": true}]));
-    for route in TABLE {
+    for route in &public_endpoints() {
         let first = route.path.split('/').nth(1).unwrap();
         let is_reserved = ["healthz", "readyz"].contains(&first);
         let of_sites = [

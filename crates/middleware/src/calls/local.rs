@@ -36,6 +36,14 @@ impl LocalCalls {
         }
     }
 
+    /// Replaces the time limit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_outbound(mut self, outbound: Outbound) -> Self {
+        self.outbound = outbound;
+        self
+    }
+
     /// Sets the tracer of the called service.
     #[doc(hidden)]
     #[must_use]

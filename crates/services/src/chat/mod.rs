@@ -36,6 +36,7 @@ mod options;
 mod rate_limit;
 mod reader;
 mod receive;
+pub mod rest;
 mod room;
 mod room_log;
 mod room_store;

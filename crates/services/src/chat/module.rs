@@ -3,11 +3,10 @@
 use catena_api::example::chat_service_server::ChatServiceServer;
 use catena_app::{
     ConnectionLimits, RunningService, Service, StartError,
-    auth::Operation,
-    module::{Context, Examples, Module, PortFlag},
+    module::{Context, Examples, Module, PortFlag, rest::Routes},
 };
 
-use super::{ChatMetrics, ChatOptions, ChatService};
+use super::{ChatMetrics, ChatOptions, ChatService, rest};
 
 /// The chat service.
 pub struct ChatModule;
@@ -22,8 +21,8 @@ impl Module for ChatModule {
         "Chat service"
     }
 
-    fn has_routes(&self) -> bool {
-        true
+    fn routes(&self) -> Option<&'static Routes> {
+        Some(&rest::ROUTES)
     }
 
     fn serves(&self) -> &'static str {
@@ -41,7 +40,7 @@ impl Module for ChatModule {
         let definition = Service::new(self.name())
             .grpc(ChatServiceServer::new(chat.clone()))
             .descriptors(self.descriptors())
-            .operations(Operation::of_chat_service())
+            .operations(rest::operations())
             // A stream ends at the deadline of its client, if it has one.
             .without_time_limit("/example.ChatService/")
             .connection_limits(ConnectionLimits::GRPC);

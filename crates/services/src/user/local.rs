@@ -7,7 +7,7 @@ use catena_api::{
         ListUsersResponse, PatchUserRequest, UpdateUserRequest, User, users_server::Users,
     },
 };
-use catena_middleware::LocalCalls;
+use catena_middleware::{LocalCalls, Outbound};
 use tonic::Request;
 
 use super::{UserStore, grpc::RpcResult};
@@ -18,6 +18,16 @@ use super::{UserStore, grpc::RpcResult};
 pub struct LocalUsers {
     pub(super) store: UserStore,
     pub(super) calls: LocalCalls,
+}
+
+impl LocalUsers {
+    /// The same service, for a caller with another time limit.
+    pub(super) fn with_outbound(self, outbound: &Outbound) -> Self {
+        Self {
+            calls: self.calls.with_outbound(outbound.clone()),
+            ..self
+        }
+    }
 }
 
 #[tonic::async_trait]

@@ -6,7 +6,8 @@
 //! - `recovery.rs`: keeps users whole when their keys are recovered;
 //! - `grpc.rs`: `catena.user.v1.Users` and `example.UserService`, which call the store;
 //! - [`UserService`]: both as a service of `catena-app`, with a check of the database;
-//! - [`LocalUsers`]: both for callers in the same process.
+//! - [`LocalUsers`]: both for callers in the same process;
+//! - [`rest`]: the routes in the gateways.
 //!
 //! Ids are positive 64-bit integers. An email address is optional, and belongs
 //! to one user; its case is ignored.
@@ -21,6 +22,7 @@ mod local;
 mod module;
 mod queries;
 mod recovery;
+pub mod rest;
 mod server;
 mod sign_up;
 mod sql_table;

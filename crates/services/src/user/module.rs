@@ -1,19 +1,18 @@
 //! The user service as a part of the `catena` program.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, time::Duration};
 
-use catena_api::{example::user_service_server, user::users_server::Users};
 use catena_app::{
     ConnectionLimits, Outbound, RunningService, StartError,
     module::{
-        Context, DatabaseFile, Examples, Key, Local, Module, ModuleSettings, Placement, PortFlag,
-        RootKeys, TypedKey, parse,
+        Context, DatabaseFile, Examples, Key, Module, ModuleSettings, Placement, PortFlag,
+        RootKeys, TypedKey, parse, rest::Routes,
     },
 };
 use catena_middleware::{Limits, admit::body::BodyLimits};
 use catena_util::error_chain;
 
-use super::{NAME, UserIds, UserRules, UserService, check_database_url, recovery};
+use super::{NAME, UserIds, UserRules, UserService, check_database_url, recovery, rest};
 
 const DATABASE: TypedKey<String> = Key::new(
     "database",
@@ -66,8 +65,8 @@ impl Module for UserModule {
         "User service"
     }
 
-    fn has_routes(&self) -> bool {
-        true
+    fn routes(&self) -> Option<&'static Routes> {
+        Some(&rest::ROUTES)
     }
 
     fn serves(&self) -> &'static str {
@@ -101,16 +100,7 @@ impl Module for UserModule {
         })?;
         context.app().assign_check("database", NAME);
 
-        let outbound = Outbound::default();
-        let local = Arc::new(service.local(&outbound));
-        context.provide::<dyn user_service_server::UserService>(Local {
-            service: local.clone(),
-            outbound: outbound.clone(),
-        });
-        context.provide::<dyn Users>(Local {
-            service: local,
-            outbound,
-        });
+        context.provide(service.local(&Outbound::default()));
 
         let definition = service
             .definition()

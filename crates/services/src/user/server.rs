@@ -6,7 +6,7 @@ use axum::Router;
 use catena_api::{
     example::user_service_server::UserServiceServer, user::users_server::UsersServer,
 };
-use catena_app::{App, ProcessState, Service, auth::Operation};
+use catena_app::{App, ProcessState, Service};
 use catena_client::cadence;
 use catena_data::{Database, IdentityGuard, OpenError};
 use catena_middleware::{
@@ -16,7 +16,7 @@ use catena_telemetry::{metrics::Registry, trace::Tracer};
 use catena_util::task::spawn;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{LocalUsers, UserRules, UserStore, sql_table::TABLES};
+use super::{LocalUsers, UserRules, UserStore, rest, sql_table::TABLES};
 
 /// The name under which the service is registered.
 pub const NAME: &str = "user";
@@ -159,7 +159,7 @@ fn definition(store: &UserStore) -> Service {
         .grpc(UserServiceServer::new(store.clone()))
         .grpc(UsersServer::new(store.clone()))
         .descriptors(catena_api::SERVICES)
-        .operations(Operation::of_user_service())
+        .operations(rest::operations())
         .time_limit(CALL_LIMIT)
 }
 

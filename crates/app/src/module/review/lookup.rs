@@ -61,6 +61,14 @@ impl Lookup<'_> {
         merged.map_or(Value::Null, |merged| merged[name].clone())
     }
 
+    /// The names of the built-in services that are turned off.
+    pub async fn unused(&self) -> Vec<&'static str> {
+        match self.app {
+            Some(app) => Offer::unused(&*app.kv(), self.namespace(), self.modules).await,
+            None => Vec::new(),
+        }
+    }
+
     /// The names in the keys `{prefix}{name}/…`, if they can be read.
     pub async fn names_below(&self, prefix: String) -> Option<BTreeSet<String>> {
         let read = RangeRequest {
@@ -87,10 +95,7 @@ impl Lookup<'_> {
         let (registered, answers) = join(self.registered(), join_all(asked)).await;
         let (mut all, has_registry) = (KnownNames::default(), registered.is_some());
 
-        let unused = match self.app {
-            Some(app) => Offer::unused(&*app.kv(), self.namespace(), self.modules).await,
-            None => Vec::new(),
-        };
+        let unused = self.unused().await;
         let built_in = self
             .modules
             .iter()

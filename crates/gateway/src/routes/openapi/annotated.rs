@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use catena_app::module::rest::schema::{envelope, text};
 use catena_transcode::{
     AnnotatedRoute, AnnotatedRoutes,
     fields::{find, is_well_known_type, resolve},
@@ -16,10 +17,7 @@ use super::{
     },
     messages::{Schemas, comment, described},
 };
-use crate::{
-    endpoints::schema::{envelope, text},
-    idempotency::IDEMPOTENCY_KEY_REUSED,
-};
+use crate::idempotency::IDEMPOTENCY_KEY_REUSED;
 
 /// The HTTP methods that OpenAPI 3.1 can describe.
 const METHODS: [&str; 8] = [

@@ -5,6 +5,10 @@ use std::collections::BTreeMap;
 use catena_app::{
     Access, NO_INSTANCE,
     auth::{AUTH_NOT_READY, SCOPE_MISSING, TOKEN_EXPIRED, TOKEN_INVALID, TOKEN_MISSING},
+    module::rest::{
+        Content, DefaultAccess, DocumentedResponse, Parameter,
+        schema::{envelope, integer, list_of, object, of_field, text},
+    },
 };
 use catena_middleware::error::{Reason, reasons};
 use catena_transcode::AnnotatedRoutes;
@@ -13,11 +17,7 @@ use serde_json::{Map, Value, json};
 use super::{annotated, messages::Schemas};
 use crate::{
     access,
-    endpoints::{
-        DOCUMENTED, DocumentedRoute, Group,
-        route::{Content, DocumentedResponse, Parameter},
-        schema::{envelope, integer, list_of, object, of_field, text},
-    },
+    endpoints::{Endpoint, Group},
     idempotency::{
         self, IDEMPOTENCY_KEY_IN_USE, IDEMPOTENCY_KEY_REUSED, TOO_MANY_IDEMPOTENCY_KEYS,
     },
@@ -88,17 +88,14 @@ static IDEMPOTENCY_ERRORS: &[&Reason] = &[
     &TOO_MANY_IDEMPOTENCY_KEYS,
 ];
 
-/// Describes the routes of these groups, and the annotated routes.
+/// Describes these endpoints, and the annotated routes.
 pub(super) fn document(
-    groups: &[Group],
+    endpoints: &[Endpoint],
     has_authentication: bool,
     annotated: &AnnotatedRoutes,
 ) -> Value {
     let mut paths: BTreeMap<String, Map<String, Value>> = BTreeMap::new();
-    for route in DOCUMENTED
-        .iter()
-        .filter(|route| groups.contains(&route.group))
-    {
+    for route in endpoints {
         let operations = paths.entry(route.path.to_owned()).or_default();
         operations.insert(
             route.method.to_ascii_lowercase(),
@@ -144,12 +141,16 @@ pub(super) fn described_parameter(parameter: &Parameter) -> Value {
     })
 }
 
-fn operation(route: &DocumentedRoute, has_authentication: bool) -> Value {
-    let access = access_of(route.path, has_authentication);
+fn operation(route: &Endpoint, has_authentication: bool) -> Value {
+    let access = if has_authentication {
+        access::of_endpoint(route)
+    } else {
+        Access::Public
+    };
     let key = route.accepts_idempotency_key().then_some(&IDEMPOTENCY_KEY);
     let parameters = route.parameters.iter().chain(key).map(described_parameter);
     let mut operation = json!({
-        "tags": [format!("{:?}", route.group).to_lowercase()],
+        "tags": [route.group.tag()],
         "operationId": operation_id(route),
         "summary": route.about,
         "parameters": parameters.collect::<Vec<_>>(),
@@ -178,8 +179,8 @@ pub(super) fn with_security(mut operation: Value, access: Access) -> Value {
     operation
 }
 
-/// A name for generated clients: `get_users_id` for `GET /users/{id}`.
-fn operation_id(route: &DocumentedRoute) -> String {
+/// A name for generated clients: `get_jobs_id` for `GET /jobs/{id}`.
+fn operation_id(route: &Endpoint) -> String {
     let words = route.path.split(|char: char| !char.is_ascii_alphanumeric());
     let words = words.filter(|word| !word.is_empty());
     words.fold(route.method.to_ascii_lowercase(), |id, word| {
@@ -187,7 +188,7 @@ fn operation_id(route: &DocumentedRoute) -> String {
     })
 }
 
-fn responses(route: &DocumentedRoute, access: &Access) -> Value {
+fn responses(route: &Endpoint, access: &Access) -> Value {
     let mut errors = Vec::new();
     if let Some(Content::Json(_)) = route.body {
         errors.extend(JSON_ERRORS);
@@ -202,9 +203,9 @@ fn responses(route: &DocumentedRoute, access: &Access) -> Value {
     }
 
     match route.group {
-        Group::Users => errors.extend(SERVICE_ERRORS),
+        Group::Service(_) if route.access != DefaultAccess::Public => errors.extend(SERVICE_ERRORS),
         Group::Config | Group::Metrics | Group::Jobs => errors.extend(STORE_ERRORS),
-        Group::Process | Group::Documentation | Group::Chat | Group::Login => {}
+        Group::Process | Group::Documentation | Group::Service(_) | Group::Login => {}
     }
 
     if route.accepts_idempotency_key() {
@@ -324,32 +325,25 @@ fn error() -> Value {
 
 #[cfg(test)]
 mod tests {
+    use catena_services::{chat::ChatModule, user::UserModule};
+
     use super::*;
+    use crate::endpoints::{ServiceRoutes, own_endpoints};
 
-    const ALL: [Group; 8] = [
-        Group::Users,
-        Group::Process,
-        Group::Documentation,
-        Group::Chat,
-        Group::Jobs,
-        Group::Config,
-        Group::Login,
-        Group::Metrics,
-    ];
+    fn all() -> Vec<Endpoint> {
+        let services = ServiceRoutes::new(&[&UserModule, &ChatModule], |_| true);
+        own_endpoints().chain(services.endpoints()).collect()
+    }
 
-    fn document(groups: &[Group]) -> Value {
-        super::document(
-            groups,
-            groups.contains(&Group::Login),
-            &AnnotatedRoutes::default(),
-        )
+    fn document(has_authentication: bool) -> Value {
+        super::document(&all(), has_authentication, &AnnotatedRoutes::default())
     }
 
     #[test]
     fn every_route_is_described_completely() {
-        let document = document(&ALL);
+        let document = document(true);
         let mut ids = Vec::new();
-        for route in DOCUMENTED {
+        for route in all() {
             let operation = &document["paths"][route.path][route.method.to_ascii_lowercase()];
             assert!(operation.is_object(), "{} {}", route.method, route.path);
             ids.push(operation["operationId"].as_str().unwrap());
@@ -370,18 +364,18 @@ mod tests {
 
     #[test]
     fn security_depends_on_authentication() {
-        let security = |groups: &[Group], path: &str| {
-            document(groups)["paths"][path]["get"]["security"].clone()
+        let security = |has_authentication, path: &str| {
+            document(has_authentication)["paths"][path]["get"]["security"].clone()
         };
-        assert_eq!(security(&ALL, "/users"), json!([{"token": []}]));
-        assert_eq!(security(&ALL, "/metrics"), json!([{"token": ["metrics"]}]));
-        assert_eq!(security(&ALL, "/ping"), Value::Null);
-        assert_eq!(security(&[Group::Users], "/users"), Value::Null);
+        assert_eq!(security(true, "/users"), json!([{"token": []}]));
+        assert_eq!(security(true, "/metrics"), json!([{"token": ["metrics"]}]));
+        assert_eq!(security(true, "/ping"), Value::Null);
+        assert_eq!(security(false, "/users"), Value::Null);
     }
 
     #[test]
     fn only_refreshing_fails_if_the_refresh_token_is_invalid() {
-        let document = document(&ALL);
+        let document = document(true);
         for (path, can_fail) in [("/auth/refresh", true), ("/auth/logout", false)] {
             let response = &document["paths"][path]["post"]["responses"]["401"];
             assert_eq!(response.is_object(), can_fail, "{path}");

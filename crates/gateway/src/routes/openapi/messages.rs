@@ -3,7 +3,7 @@
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
-use crate::endpoints::schema::{list_of, map_of, text};
+use catena_app::module::rest::schema::{list_of, map_of, text};
 
 /// Collects the messages that schemas refer to. Each is described once, so it can contain itself.
 #[derive(Default)]

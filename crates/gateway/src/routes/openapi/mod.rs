@@ -1,6 +1,6 @@
 //! The documentation of the routes: `/openapi.json` for programs, `/docs` for people.
 //!
-//! Both are made from the table `endpoints::DOCUMENTED` that the routers use as well, and from the
+//! Both are made from the tables in `endpoints` that the routers use as well, and from the
 //! protobuf descriptors of the services with annotated routes.
 
 mod annotated;
@@ -8,5 +8,5 @@ mod document;
 mod messages;
 mod page;
 
-pub(crate) use page::{admin_router, router_of};
-pub use page::{router, router_with};
+pub(crate) use page::admin_router;
+pub use page::router;

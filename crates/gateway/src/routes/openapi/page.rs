@@ -5,56 +5,46 @@ use std::sync::{Arc, LazyLock};
 use arc_swap::ArcSwap;
 use axum::Router;
 use bytes::Bytes;
+use catena_app::module::rest::page;
 use catena_transcode::AnnotatedRoutes;
 use http::header;
 
 use super::document::document;
 use crate::{
     LiveFeatures,
-    endpoints::{DOCS, DOCS_SCRIPT, Group, OPENAPI},
-    page,
+    endpoints::{DOCS, DOCS_SCRIPT, Endpoint, Group, OPENAPI, ServiceRoutes},
 };
 
-/// The groups of [`definition`](crate::definition).
-const ALWAYS: [Group; 3] = [Group::Users, Group::Process, Group::Documentation];
-
-/// The routes `/openapi.json` and `/docs`. They describe the routes that every gateway has, and the
-/// routes of `groups`.
+/// The routes `/openapi.json` and `/docs` of the public port. They describe the gateway's own routes, those
+/// of `services`, and those of [`LiveFeatures::serve_annotated`].
 #[inline]
-pub fn router(groups: &[Group]) -> Router {
-    build(groups, Arc::default())
+pub fn router(
+    services: &ServiceRoutes,
+    features: &LiveFeatures,
+    has_authentication: bool,
+) -> Router {
+    let mut endpoints = services.with_own_endpoints();
+    endpoints.retain(|endpoint| has_authentication || endpoint.group != Group::Login);
+    describe(
+        endpoints,
+        has_authentication,
+        features.routing.annotated.clone(),
+    )
 }
 
-/// Like [`router`], and also describes the routes of [`LiveFeatures::serve_annotated`].
-#[inline]
-pub fn router_with(groups: &[Group], features: &LiveFeatures) -> Router {
-    build(groups, features.routing.annotated.clone())
-}
-
-fn build(groups: &[Group], annotated: Arc<ArcSwap<AnnotatedRoutes>>) -> Router {
-    router_of([&ALWAYS[..], groups].concat(), annotated)
-}
-
-/// Describes exactly these groups of the public port.
-pub(crate) fn router_of(groups: Vec<Group>, annotated: Arc<ArcSwap<AnnotatedRoutes>>) -> Router {
-    // The routes for logins exist only with authentication.
-    let has_authentication = groups.contains(&Group::Login);
-    describe(groups, has_authentication, annotated)
-}
-
-/// Describes exactly these groups of the admin port.
-pub(crate) fn admin_router(groups: Vec<Group>, has_authentication: bool) -> Router {
-    describe(groups, has_authentication, Arc::default())
+/// Describes these routes of the admin port.
+pub(crate) fn admin_router(endpoints: Vec<Endpoint>, has_authentication: bool) -> Router {
+    describe(endpoints, has_authentication, Arc::default())
 }
 
 fn describe(
-    groups: Vec<Group>,
+    endpoints: Vec<Endpoint>,
     has_authentication: bool,
     annotated: Arc<ArcSwap<AnnotatedRoutes>>,
 ) -> Router {
     // The first request creates the document, so it has the routes that were added in the meantime.
     let create = move || {
-        let document = document(&groups, has_authentication, &annotated.load());
+        let document = document(&endpoints, has_authentication, &annotated.load());
         Bytes::from(document.to_string())
     };
     let document = Arc::new(LazyLock::new(create));

@@ -8,7 +8,7 @@ use catena_middleware::path::{
 };
 
 use crate::{
-    endpoints::{DOCUMENTED, Group},
+    endpoints::{Group, own_endpoints},
     routing::{RouteSettings, RoutingSettings, reply::Reply, settings::Target},
 };
 
@@ -105,13 +105,9 @@ impl Served for Routes<'_> {
     }
 
     fn is_own_endpoint(&self, path: &PathPattern) -> bool {
-        // Any route can take the paths of the other groups, so a rule for them may be meant for an upstream.
-        let kept = DOCUMENTED.iter().filter(|route| {
-            !matches!(
-                route.group,
-                Group::Users | Group::Chat | Group::Documentation
-            )
-        });
+        // Any route can take the paths of the documentation and of services, so a rule for them may be meant
+        // for an upstream.
+        let kept = own_endpoints().filter(|route| route.group != Group::Documentation);
         kept.filter_map(|route| PathPattern::parse(route.path))
             .any(|own| own.shape() == path.shape())
     }

@@ -9,16 +9,18 @@ use http::Request;
 
 use crate::{
     access::{with_admin_defaults, with_defaults},
+    endpoints::ServiceRoutes,
     routing::RouteSettings,
 };
 
 /// Who may send a request to a gateway, and why. `route` is the configured route that gets the request.
 /// `built_in_method` is the gRPC method, `package.Service/Method`, whose annotation matches instead.
-pub fn explain_access(
+pub(super) fn explain_access(
     mut request: Request<()>,
     route: Option<&RouteSettings>,
     built_in_method: Option<&str>,
     settings: &AuthSettings,
+    services: &ServiceRoutes,
 ) -> Result<Requirement> {
     if let Some(route) = route {
         request.extensions_mut().insert(route.rules());
@@ -29,13 +31,18 @@ pub fn explain_access(
 
     let (mut required, own) = (
         Requirement::with_reasons(),
-        with_defaults(AccessRules::new()),
+        with_defaults(AccessRules::new(), services),
     );
     required.add_request(&request, Some(settings), &own, &common_access())?;
 
     let method = route.and_then(RouteSettings::grpc_method);
     if let Some(method) = method.or(built_in_method) {
-        required.add_grpc_method(&format!("/{method}"), &request, Some(settings));
+        required.add_grpc_method(
+            &format!("/{method}"),
+            &request,
+            Some(settings),
+            services.operations(),
+        );
     }
 
     // The handlers make these checks.

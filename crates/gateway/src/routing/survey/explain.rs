@@ -18,7 +18,7 @@ use http::{Method, Request, StatusCode, header};
 
 use super::{ListedRoute, RouteState, Survey, access::explain_admin_access, setup::BuiltIn};
 use crate::{
-    endpoints::{ADMIN_TABLE, RESERVED_PATHS, matches},
+    endpoints::{RESERVED_PATHS, admin_endpoints, matches},
     routing::{
         RouteSettings,
         decision::{Choice, Sender},
@@ -326,7 +326,7 @@ impl Survey {
     /// The outcome of a request without a route on the public port.
     fn not_found(&self, request: &Request<()>, explanation: &mut Explanation) -> Outcome {
         let path = request.uri().path();
-        if !ADMIN_TABLE.iter().any(|route| matches(route.path, path)) {
+        if !admin_endpoints().any(|route| matches(route.path, path)) {
             return Outcome::refused(404, "ROUTE_NOT_FOUND");
         }
 

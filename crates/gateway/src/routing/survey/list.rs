@@ -173,7 +173,8 @@ impl Survey {
         route: Option<&RouteSettings>,
         grpc_method: Option<&str>,
     ) -> Result<Option<Requirement>> {
-        let explain = |auth| explain_access(request, route, grpc_method, auth);
+        let explain =
+            |auth| explain_access(request, route, grpc_method, auth, &self.setup.services);
         self.setup.auth.as_ref().map(explain).transpose()
     }
 

@@ -19,7 +19,7 @@ mod state;
 #[allow(clippy::module_inception, reason = "named after the type in it")]
 mod survey;
 
-pub use access::explain_access;
+use access::explain_access;
 pub use explain::{Explanation, Finding, Outcome, describe_request};
 pub use list::{ListedRoute, RouteSummary};
 pub use setup::Setup;

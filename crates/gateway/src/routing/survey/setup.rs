@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use catena_app::{
     auth::AuthSettings,
-    module::{Module, Values},
+    module::{Module, Offer, Values},
 };
 
 use crate::{
     annotated_routes,
-    endpoints::{DOCUMENTED, Group},
+    endpoints::{Group, ServiceRoutes},
     routing::RouteRow,
 };
 
@@ -24,6 +24,7 @@ pub struct Setup {
     /// The value of `--gateway-folders`.
     pub(super) folders: Vec<PathBuf>,
     pub(super) served: Vec<Group>,
+    pub(super) services: ServiceRoutes,
     pub(super) built_in: Vec<BuiltIn>,
 }
 
@@ -37,13 +38,18 @@ pub(super) struct BuiltIn {
 }
 
 impl Setup {
-    /// `values` are the settings of this process. `offered` are the built-in services that the gateways
-    /// have routes to.
+    /// `values` are the settings of this process. `offer` tells which of the `modules` the gateways have
+    /// routes to.
     pub fn new(
         values: &Values,
-        offered: &[&'static dyn Module],
+        modules: &[&'static dyn Module],
+        offer: &Offer,
         auth: Option<AuthSettings>,
     ) -> Self {
+        let services = ServiceRoutes::new(modules, |module| !offer.omits(module));
+        let mut offered = modules.to_vec();
+        offered.retain(|module| !offer.omits(*module));
+
         let served = vec![
             Group::Login,
             Group::Process,
@@ -56,7 +62,10 @@ impl Setup {
             auth,
             folders: folders.map(PathBuf::from).collect(),
             served,
-            built_in: own_routes(offered).chain(annotated(offered)).collect(),
+            built_in: with_handlers(&services, &offered)
+                .chain(annotated(&offered))
+                .collect(),
+            services,
         }
     }
 
@@ -81,15 +90,17 @@ fn row(method: &str, path: &str, target: String) -> RouteRow {
 }
 
 /// The routes that the gateway has handlers for on its public port.
-fn own_routes(offered: &[&'static dyn Module]) -> impl Iterator<Item = BuiltIn> {
-    DOCUMENTED.iter().filter_map(|route| {
-        let find = |name| offered.iter().find(|module| module.name() == name);
-        let service = match route.group {
-            Group::Users => Some(find("user")?.registered_name()),
-            Group::Chat => Some(find("chat")?.registered_name()),
-            group if group.is_management() => return None,
-            _ => None,
-        };
+fn with_handlers(
+    services: &ServiceRoutes,
+    offered: &[&'static dyn Module],
+) -> impl Iterator<Item = BuiltIn> {
+    services.with_own_endpoints().into_iter().map(|route| {
+        let group_of =
+            |module: &dyn Module| module.routes().map(|routes| Group::Service(routes.tag));
+        let module = offered
+            .iter()
+            .find(|module| group_of(**module) == Some(route.group));
+        let service = module.map(|module| module.registered_name());
 
         let mut row = row(route.method, route.path, "built in".to_owned());
         if let Some((_, flag)) = FLAGS
@@ -98,11 +109,11 @@ fn own_routes(offered: &[&'static dyn Module]) -> impl Iterator<Item = BuiltIn> 
         {
             row.conditions = (*flag).to_owned();
         }
-        Some(BuiltIn {
+        BuiltIn {
             row,
             service,
             grpc_method: None,
-        })
+        }
     })
 }
 

@@ -1,37 +1,18 @@
-//! `/ping`, and the routes for users.
+//! The routes for users, with their documentation.
 
+use catena_app::module::rest::{
+    Content, DocumentedResponse, DocumentedRoute, Parameter,
+    schema::{integer, list_of, object, of_field, of_fields, text},
+};
 use catena_middleware::{
     error::{Reason, reasons},
     validate::fields,
 };
 use serde_json::{Value, json};
 
-use super::{
-    route::{Content, DocumentedResponse, DocumentedRoute, Group, Parameter},
-    schema::{integer, list_of, object, of_field, of_fields, text},
-};
+use crate::user::{INVALID_CURSOR, USER_ALREADY_EXISTS, USER_NOT_FOUND};
 
-/// The errors of the user service, which the gateway passes on.
-static USER_NOT_FOUND: Reason = Reason::with_text(404, "USER_NOT_FOUND", "no such user");
-static USER_ALREADY_EXISTS: Reason =
-    Reason::with_text(409, "USER_ALREADY_EXISTS", "the email address is taken");
-static INVALID_CURSOR: Reason = Reason::with_text(
-    400,
-    "INVALID_CURSOR",
-    "the cursor is not from a list of users",
-);
-
-pub(crate) static PING: DocumentedRoute = DocumentedRoute {
-    responses: &[DocumentedResponse::data("the gateway responds", pong)],
-    ..DocumentedRoute::new(
-        Group::Process,
-        "GET",
-        "/ping",
-        "respond with `pong`, without calling a service",
-    )
-};
-
-pub(crate) static GET_USER: DocumentedRoute = DocumentedRoute {
+pub(super) static GET_USER: DocumentedRoute = DocumentedRoute {
     parameters: &[ID],
     responses: &[DocumentedResponse::data("the user", short_user)],
     errors: &[
@@ -40,24 +21,23 @@ pub(crate) static GET_USER: DocumentedRoute = DocumentedRoute {
         &USER_NOT_FOUND,
     ],
     ..DocumentedRoute::new(
-        Group::Users,
         "GET",
         "/user/{id}",
         "read a user's name and age, with example.UserService",
     )
 };
 
-pub(crate) static CREATE_USER: DocumentedRoute = DocumentedRoute {
+pub(super) static CREATE_USER: DocumentedRoute = DocumentedRoute {
     body: Some(Content::Json(new_user)),
     responses: &[DocumentedResponse {
         headers: &[("Location", "the path of the user")],
         ..DocumentedResponse::new(201, "the new user", Some(Content::Data(user)))
     }],
     errors: &[&USER_ALREADY_EXISTS],
-    ..DocumentedRoute::new(Group::Users, "POST", "/users", "create a user")
+    ..DocumentedRoute::new("POST", "/users", "create a user")
 };
 
-pub(crate) static LIST_USERS: DocumentedRoute = DocumentedRoute {
+pub(super) static LIST_USERS: DocumentedRoute = DocumentedRoute {
     parameters: &[
         Parameter::query("limit", "the maximum number of users on the page", || {
             of_field("integer", &fields::LIMIT)
@@ -69,42 +49,37 @@ pub(crate) static LIST_USERS: DocumentedRoute = DocumentedRoute {
         page,
     )],
     errors: &[&INVALID_CURSOR],
-    ..DocumentedRoute::new(Group::Users, "GET", "/users", "list users, page by page")
+    ..DocumentedRoute::new("GET", "/users", "list users, page by page")
 };
 
-pub(crate) static READ_USER: DocumentedRoute = DocumentedRoute {
+pub(super) static READ_USER: DocumentedRoute = DocumentedRoute {
     parameters: &[ID],
     responses: &[DocumentedResponse::data("the user", user)],
     errors: &[&reasons::INVALID_PARAM, &USER_NOT_FOUND],
-    ..DocumentedRoute::new(Group::Users, "GET", "/users/{id}", "read a user")
+    ..DocumentedRoute::new("GET", "/users/{id}", "read a user")
 };
 
-pub(crate) static REPLACE_USER: DocumentedRoute = DocumentedRoute {
+pub(super) static REPLACE_USER: DocumentedRoute = DocumentedRoute {
     parameters: &[ID],
     body: Some(Content::Json(new_user)),
     responses: &[DocumentedResponse::data("the changed user", user)],
     errors: CHANGE_ERRORS,
-    ..DocumentedRoute::new(Group::Users, "PUT", "/users/{id}", "replace a user")
+    ..DocumentedRoute::new("PUT", "/users/{id}", "replace a user")
 };
 
-pub(crate) static CHANGE_USER: DocumentedRoute = DocumentedRoute {
+pub(super) static CHANGE_USER: DocumentedRoute = DocumentedRoute {
     parameters: &[ID],
     body: Some(Content::Json(changes)),
     responses: &[DocumentedResponse::data("the changed user", user)],
     errors: CHANGE_ERRORS,
-    ..DocumentedRoute::new(
-        Group::Users,
-        "PATCH",
-        "/users/{id}",
-        "change some fields of a user",
-    )
+    ..DocumentedRoute::new("PATCH", "/users/{id}", "change some fields of a user")
 };
 
-pub(crate) static DELETE_USER: DocumentedRoute = DocumentedRoute {
+pub(super) static DELETE_USER: DocumentedRoute = DocumentedRoute {
     parameters: &[ID],
     responses: &[DocumentedResponse::new(204, "the user is deleted", None)],
     errors: &[&reasons::INVALID_PARAM, &USER_NOT_FOUND],
-    ..DocumentedRoute::new(Group::Users, "DELETE", "/users/{id}", "delete a user")
+    ..DocumentedRoute::new("DELETE", "/users/{id}", "delete a user")
 };
 
 const ID: Parameter = Parameter::path("id", "the id of the user", id);
@@ -117,10 +92,6 @@ static CHANGE_ERRORS: &[&Reason] = &[
 
 fn id() -> Value {
     json!({"type": "integer", "format": "int64", "minimum": 1})
-}
-
-fn pong() -> Value {
-    object(json!({"message": {"const": "pong"}}))
 }
 
 fn short_user() -> Value {

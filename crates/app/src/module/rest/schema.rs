@@ -4,54 +4,54 @@ use catena_middleware::validate::{Field, Rule};
 use serde_json::{Value, json};
 
 /// A string.
-pub(crate) fn text() -> Value {
+pub fn text() -> Value {
     json!({"type": "string"})
 }
 
 /// A whole number.
-pub(crate) fn integer() -> Value {
+pub fn integer() -> Value {
     json!({"type": "integer"})
 }
 
 /// Any JSON value.
-pub(crate) fn any() -> Value {
+pub fn any() -> Value {
     json!(true)
 }
 
 /// An empty object.
-pub(crate) fn empty() -> Value {
+pub fn empty() -> Value {
     object(json!({}))
 }
 
 /// An object in which all properties are present.
-pub(crate) fn object(properties: Value) -> Value {
+pub fn object(properties: Value) -> Value {
     let names = properties.as_object().into_iter().flatten();
     let names: Vec<_> = names.map(|(name, _)| name.clone()).collect();
     json!({"type": "object", "required": names, "properties": properties})
 }
 
 /// The body of a successful response with this payload.
-pub(crate) fn envelope(status: u16, data: Value) -> Value {
+pub fn envelope(status: u16, data: Value) -> Value {
     object(json!({"code": {"const": status}, "message": {"const": "success"}, "data": data}))
 }
 
 /// An object in which some properties may be absent.
-pub(crate) fn partial_object(properties: Value, required: &[&str]) -> Value {
+pub fn partial_object(properties: Value, required: &[&str]) -> Value {
     json!({"type": "object", "required": required, "properties": properties})
 }
 
 /// An object with any names, whose values all have the same form.
-pub(crate) fn map_of(values: Value) -> Value {
+pub fn map_of(values: Value) -> Value {
     json!({"type": "object", "additionalProperties": values})
 }
 
 /// A list.
-pub(crate) fn list_of(items: Value) -> Value {
+pub fn list_of(items: Value) -> Value {
     json!({"type": "array", "items": items})
 }
 
 /// A value of a field, with the rules that the handlers check. `kind` is its JSON type.
-pub(crate) fn of_field(kind: &str, field: &Field) -> Value {
+pub fn of_field(kind: &str, field: &Field) -> Value {
     let mut schema = json!({ "type": kind });
     for rule in field.rules.iter() {
         let (keyword, value) = match rule {
@@ -70,7 +70,7 @@ pub(crate) fn of_field(kind: &str, field: &Field) -> Value {
 }
 
 /// The body of a request with these fields.
-pub(crate) fn of_fields(fields: &[(&str, &Field)]) -> Value {
+pub fn of_fields(fields: &[(&str, &Field)]) -> Value {
     let properties = fields
         .iter()
         .map(|(kind, field)| (field.name.to_owned(), of_field(kind, field)));

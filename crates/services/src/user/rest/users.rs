@@ -16,7 +16,7 @@ use http::{HeaderMap, StatusCode};
 use serde::Serialize;
 use tonic::Request;
 
-use crate::UserClient;
+use super::UserClient;
 
 /// A user in responses. A missing age is `null`, since 0 is a valid age. A missing email address is
 /// empty, so that the field is always a string.

@@ -6,7 +6,7 @@ use catena_middleware::{Success, error::Result, extract::Param};
 use serde::Serialize;
 use tonic::Request;
 
-use crate::UserClient;
+use super::UserClient;
 
 #[derive(Serialize)]
 pub(super) struct UserResponse {

@@ -22,9 +22,9 @@ type RpcResult<T> = Result<Response<T>, Status>;
 #[derive(Clone)]
 pub struct UserClient {
     /// `example.UserService`.
-    pub(crate) example: Arc<dyn UserService>,
+    pub(super) example: Arc<dyn UserService>,
     /// `catena.user.v1.Users`.
-    pub(crate) users: Arc<dyn Users>,
+    pub(super) users: Arc<dyn Users>,
 }
 
 impl UserClient {

@@ -1,14 +1,11 @@
 //! The chat page.
 
-use catena_app::NO_INSTANCE;
+use catena_app::module::rest::{
+    Content, DefaultAccess, DocumentedResponse, DocumentedRoute, Parameter, schema::text,
+};
 use catena_middleware::error::reasons;
 
-use super::{
-    route::{Content, DocumentedResponse, DocumentedRoute, Group, Parameter},
-    schema::text,
-};
-
-pub(crate) static CHAT: DocumentedRoute = DocumentedRoute {
+pub(super) static CHAT: DocumentedRoute = DocumentedRoute {
     parameters: &[Parameter::header(
         "Upgrade",
         "`websocket` for a WebSocket",
@@ -22,29 +19,22 @@ pub(crate) static CHAT: DocumentedRoute = DocumentedRoute {
             None,
         ),
     ],
-    errors: &[
-        &reasons::VALIDATION_FAILED,
-        &reasons::UPSTREAM_UNAVAILABLE,
-        &NO_INSTANCE,
-    ],
+    errors: &[&reasons::VALIDATION_FAILED],
+    access: DefaultAccess::PublicPage,
+    is_stream: true,
     ..DocumentedRoute::new(
-        Group::Chat,
         "GET",
         "/chat",
         "the chat page, or a WebSocket to the chat service",
     )
 };
 
-pub(crate) static CHAT_SCRIPT: DocumentedRoute = DocumentedRoute {
+pub(super) static CHAT_SCRIPT: DocumentedRoute = DocumentedRoute {
     responses: &[DocumentedResponse::new(
         200,
         "the script",
         Some(Content::Text("text/javascript")),
     )],
-    ..DocumentedRoute::new(
-        Group::Chat,
-        "GET",
-        "/chat/page.js",
-        "the script of the chat page",
-    )
+    access: DefaultAccess::Public,
+    ..DocumentedRoute::new("GET", "/chat/page.js", "the script of the chat page")
 };
