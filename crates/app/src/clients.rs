@@ -12,8 +12,10 @@ use catena_upstream::{Caller, Documents, TABLE, Upstreams};
 use futures_util::{Stream, StreamExt, future::ready, stream};
 
 use crate::{
-    App, ServiceClient, StartError, UpstreamSettings, address::registered_address_and_id,
-    balanced_transport, module::built_in::Selection,
+    App, ServiceClient, StartError, UpstreamSettings,
+    address::registered_address_and_id,
+    balanced_transport,
+    module::built_in::{Selection, TeamSelection},
 };
 
 /// Which instances a client calls.
@@ -122,7 +124,7 @@ impl App {
         self.channel_to(service, Targets::Assuming(Scheme::Grpc))
     }
 
-    /// Like [`channel`](Self::channel), for the built-in service `user` or `chat`. If another service
+    /// Like [`channel`](Self::channel), for a built-in service. If another service
     /// has the same name, its instances get no calls.
     pub fn built_in_channel(&self, service: &str) -> Result<Channel, StartError> {
         self.channel_to(service, Targets::BuiltIn)
@@ -212,6 +214,7 @@ impl App {
         targets: Targets,
     ) -> impl Stream<Item = Change> + Send + 'static {
         let mut built_in = Selection::default();
+        let mut of_team = TeamSelection::default();
         let registry = self.registry();
         // Settings and certificate stay current as long as a client exists, even if the `App` is dropped.
         let upstreams = self.inner.upstreams.clone();
@@ -234,8 +237,8 @@ impl App {
             Watcher::into_stream(watcher)
         })
         .map(move |change| match targets {
-            Targets::Assuming(scheme) => assume(scheme, change),
-            Targets::Registered => change,
+            Targets::Assuming(scheme) => assume(scheme, of_team.apply(change)),
+            Targets::Registered => of_team.apply(change),
             Targets::BuiltIn => built_in.apply(change),
         })
     }

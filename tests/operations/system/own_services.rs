@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use framework::{
-    Cluster, Setup, Suite, Target, Tool, case, free_port, http_get,
+    Cluster, Setup, Suite, Target, Tool, case, free_port,
     programs::{Release, go_example, root},
     with_time_limit,
 };
@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::{Case, TIME_LIMIT, fixture::Chain, gateway::Gateway, poll};
 
-pub(crate) const CASES: &[Case] = &[case!(built_in_routes_do_not_call_a_namesake)];
+pub(crate) const CASES: &[Case] = &[case!(namesakes_get_only_their_own_calls)];
 
 pub(crate) fn add(suite: &mut Suite) {
     for (name, is_embedded) in [("embedded", true), ("etcd", false)] {
@@ -110,7 +110,7 @@ async fn follow_the_manual(ctl: &Tool, greeter: &Tool, gateway: &Gateway) -> Res
 }
 
 /// The store stands in for the other service: it speaks gRPC, but has other methods.
-async fn built_in_routes_do_not_call_a_namesake(chain: &mut Chain) -> Result<()> {
+async fn namesakes_get_only_their_own_calls(chain: &mut Chain) -> Result<()> {
     let (endpoints, other) = (chain.store.endpoints(), chain.store.members[0].address());
     let put = format!("etcdctl --endpoints {endpoints} put /services/user/theirs {other}");
     chain.catena(&put).await?.ok()?;
@@ -124,6 +124,24 @@ async fn built_in_routes_do_not_call_a_namesake(chain: &mut Chain) -> Result<()>
     for _ in 0..40 {
         chain.gateway.get("/users").await?.data(200)?;
     }
+
+    let routes = chain.path("routes.yaml");
+    fs::write(
+        &routes,
+        "gateway: {routes: [{path: /etcdserverpb.KV/Range, service: user}]}",
+    )?;
+    chain
+        .ctl(&format!("config put gateway routes.yaml {routes}"))
+        .await?;
+    let get = format!("etcdctl --endpoints {} get a", chain.gateway.address);
+    poll("the route applies", async || {
+        chain.catena(&get).await.ok()?.ok().ok()
+    })
+    .await?;
+    for _ in 0..10 {
+        chain.catena(&get).await?.ok()?;
+    }
+
     for command in ["ctl svc ls", "ctl svc ls user"] {
         let warning = chain.catena(command).await?.stderr;
         ensure!(
@@ -133,17 +151,10 @@ async fn built_in_routes_do_not_call_a_namesake(chain: &mut Chain) -> Result<()>
     }
 
     chain.kill("user")?;
-    poll("the gateway knows no instance", async || {
-        let metrics = http_get(&chain.gateway.admin_address(), "/metrics")
-            .await
-            .ok()?
-            .body;
-        metrics
-            .contains("catena_channel_instances{service=\"user\"} 0")
-            .then_some(())
+    poll("the gateway knows no built-in instance", async || {
+        let response = chain.gateway.request("GET", "/users", "", "").await.ok()?;
+        (response.error() == "503 NO_INSTANCE").then_some(())
     })
     .await?;
-    let response = chain.gateway.request("GET", "/users", "", "").await?;
-    assert_eq!(response.error(), "503 NO_INSTANCE");
     Ok(())
 }

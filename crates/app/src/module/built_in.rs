@@ -1,6 +1,7 @@
 //! Tells the instances of a built-in service from those of a team's own service with the same name.
 //!
-//! `user` and `chat` are names that teams use too. The other built-in services begin with `catena-`.
+//! Teams can use any name that does not begin with `catena-`. The routes of a built-in service then reach only
+//! its own instances, and all other calls reach only those of the team.
 
 use std::sync::Arc;
 
@@ -64,6 +65,26 @@ impl Selection {
         self.least = best.min(Origin::Unlabelled);
         let selected = change.all.iter().filter(|it| Origin::of(it) == best);
         change.all = selected.cloned().collect();
+        change
+    }
+}
+
+/// Leaves out the instances of a built-in service, once a service of the team with the same name has appeared.
+#[derive(Default)]
+pub(crate) struct TeamSelection {
+    /// Keeps calls from moving to the built-in service while the team's one is down.
+    has_namesake: bool,
+}
+
+impl TeamSelection {
+    /// Changes only `all`, which is what a channel reads.
+    pub(crate) fn apply(&mut self, mut change: Change) -> Change {
+        let is_built_in = |instance: &Arc<Instance>| instance.metadata.contains_key(LABEL);
+        self.has_namesake |= !change.all.iter().all(is_built_in);
+        if self.has_namesake && change.all.iter().any(is_built_in) {
+            let of_team = change.all.iter().filter(|instance| !is_built_in(instance));
+            change.all = of_team.cloned().collect();
+        }
         change
     }
 }

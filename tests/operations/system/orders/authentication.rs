@@ -144,7 +144,11 @@ async fn public_rules_open_their_routes_and_nothing_else(chain: &mut Chain) -> R
     std::fs::write(&file, std::fs::read_to_string(&file)? + rules)?;
     chain.set("auth", &file);
     chain.gateway = client(chain, "root --scope admin").await?;
-    chain.add_with("user", &["user"], &["--user-database=store:", "--user-ids=counted"])?;
+    chain.add_with(
+        "user",
+        &["user"],
+        &["--user-database=store:", "--user-ids=counted"],
+    )?;
     chain.start_together().await?;
     chain.gateway.add_product("tea", 10).await?;
     chain.gateway.add_product("cake", 10).await?;
