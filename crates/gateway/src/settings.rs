@@ -129,6 +129,14 @@ const NACOS: Key = Key::refused("nacos", |_| {
     ))
 });
 
+/// The cluster folders of 0.7.0 have this setting, with the value that now always holds.
+const NACOS_SEPARATE_GROUPS: Key = Key::refused("nacos-separate-groups", |text| {
+    match parse::boolean(text)?.as_str() {
+        "true" => Ok("true".to_owned()),
+        _ => Err("the groups of Nacos are always separate: remove this setting".to_owned()),
+    }
+});
+
 /// The usual HTTP port of Nacos.
 pub(crate) const NACOS_PORT: u16 = 8848;
 
@@ -270,7 +278,7 @@ const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration(
 
 pub(crate) const GLOBAL_ENDPOINTS: TypedKey<Option<String>> = global_store::ENDPOINTS.typed();
 
-pub(crate) const SETTINGS: [Key; 31] = [
+pub(crate) const SETTINGS: [Key; 32] = [
     ADMIN_LISTEN,
     BUILT_IN,
     START_PAGE.key,
@@ -299,6 +307,7 @@ pub(crate) const SETTINGS: [Key; 31] = [
     UNREGISTERED_TIMEOUT.key,
     NACOS,
     NACOS_LISTEN,
+    NACOS_SEPARATE_GROUPS,
     REDIS.key,
     REGION.key,
     GLOBAL_ENDPOINTS.key,

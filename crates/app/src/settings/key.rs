@@ -44,7 +44,7 @@ impl Key {
     }
 
     /// A flag that must stop the start, also as a variable or in a file, where an unknown name could go
-    /// unnoticed. `refuse` fails for every value, and names the replacement.
+    /// unnoticed. `refuse` fails for every value that would change something, and names the replacement.
     #[doc(hidden)]
     pub const fn refused(name: &'static str, refuse: fn(&str) -> Result<String, String>) -> Self {
         let mut key = Self::new(name, BOOLEAN, "");
