@@ -1,6 +1,4 @@
-//! Every root of the keys that Catena writes is in the table of `catena-key-roots`.
-
-use catena_key_roots::Root;
+//! Every root of the keys that Catena writes is in the table of `catena-key-roots`, or declared by its service.
 
 use crate::sources::production;
 
@@ -29,7 +27,8 @@ fn every_root_is_in_the_table() {
     for source in production("crates") {
         for (number, line) in &source.lines {
             for name in roots_in(line) {
-                let is_listed = Root::of(format!("/{name}/v1/").as_bytes()).is_some();
+                let is_listed =
+                    catena::key_roots().any(|root| root.prefix == format!("/{name}/v1/"));
                 assert!(
                     is_listed || OF_HTTP.contains(&name),
                     "{}:{number}: /{name}/v1/",

@@ -48,6 +48,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
             "regions",
             "renewal",
             "scaler",
+            "services",
             "mesh",
             "catena",
             "data",

@@ -2,13 +2,7 @@
 
 use std::borrow::Cow;
 
-/// A key with the first text at its start, and the second one in it, goes on with a secret:
-/// an e-mail address, the id with which a session can be ended, or the id that fetches a job.
-const SECRET_AFTER: [(&str, &str); 3] = [
-    ("/users/v1/", "/emails/"),
-    ("/auth/v1/", "/sessions/"),
-    ("/jobs/v1/", "/v1/"),
-];
+use catena_key_roots::Root;
 
 /// A key as records have it. Bytes that are not UTF-8 are written as `\xff`.
 pub fn key_text(key: &[u8]) -> Cow<'_, str> {
@@ -25,10 +19,8 @@ pub fn key_text(key: &[u8]) -> Cow<'_, str> {
         return text.into();
     };
 
-    let candidates = SECRET_AFTER.iter();
-    let secret_start = candidates
-        .filter(|(start, _)| text.starts_with(start))
-        .find_map(|(_, mark)| Some(text.find(mark)? + mark.len()));
+    let mark = Root::of(key).and_then(|root| root.secret_after);
+    let secret_start = mark.and_then(|mark| Some(text.find(mark)? + mark.len()));
     match secret_start {
         Some(start) => format!("{}***", &text[..start]).into(),
         None => text.into(),

@@ -16,7 +16,7 @@
 //! | `status` | `catena status`: the health of a running system |
 //! | `backup`, `ctl` | the command lines of `catena backup` and `catena ctl` |
 //! | `cluster` | the ports and the standard services of `catena cluster` |
-//! | `demo`, `man` | tools |
+//! | `man` | the manual pages |
 //!
 //! The commands `server`, `restore`, `rebuild` and `migrate` are in [`catena_member_cli`]. The
 //! command `cluster` is in [`catena_deploy`], and most of `ctl` in [`catena_ctl`].
@@ -27,7 +27,6 @@
 mod backup;
 mod cluster;
 mod ctl;
-mod demo;
 mod dev;
 mod doctor;
 mod local;
@@ -78,7 +77,7 @@ enum Command {
     ///
     /// Creates products and users whose names begin with demo-. Some orders are declined, cancelled
     /// or out of stock.
-    Demo(demo::Options),
+    Demo(catena_services::demo::Options),
     /// Run built-in services, such as the gateway
     ///
     /// Services register in a store and find each other there. By default, the store is the cluster
@@ -155,6 +154,13 @@ pub fn main_with(more: &[&'static dyn Module]) -> ExitCode {
     program::dispatch(Catena::command, run_command)
 }
 
+/// Declares the key roots of the built-in services, and returns all roots.
+#[doc(hidden)]
+pub fn key_roots() -> impl Iterator<Item = &'static catena_key_roots::Root> {
+    modules::all();
+    catena_key_roots::all()
+}
+
 /// Runs the commands that are not programs of etcd.
 fn run_command(arguments: &[String]) -> anyhow::Result<ExitCode> {
     match arguments.get(1).map(String::as_str) {
@@ -183,7 +189,7 @@ fn run_subcommand(arguments: &[String]) -> anyhow::Result<ExitCode> {
         Command::Up(options) => up::main(options),
         Command::Cluster(command) => cluster::main(&command),
         Command::Dev(options) => dev::main(&options),
-        Command::Demo(options) => demo::run(&options),
+        Command::Demo(options) => catena_services::demo::run(&options),
         Command::Run(options) => run::main(&options),
         Command::Register(options) => {
             variables::warn_about_typos("register");

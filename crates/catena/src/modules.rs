@@ -1,22 +1,8 @@
 //! The list of built-in services. The commands know nothing else about them.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
-use catena_app::{
-    App,
-    module::{Module, Offer, Values},
-};
-use catena_collector::health::DeclaredChecks;
-use catena_console::OrderService;
-use catena_services::chain;
-
-/// The part of the example shop that the console shows.
-const ORDERS: OrderService = OrderService {
-    module: &catena_services::OrderModule,
-    key_root: chain::KEY_ROOT,
-    shared_key: chain::chain_key,
-    queue_location: chain::queue_location,
-};
+use catena_app::module::{Module, Offer, Values};
 
 /// The built-in services.
 static MODULES: &[&dyn Module] = &[
@@ -28,7 +14,7 @@ static MODULES: &[&dyn Module] = &[
     &catena_services::NotificationModule,
     &catena_services::OrderModule,
     &catena_collector::CollectorModule,
-    &catena_console::ConsoleModule { orders: ORDERS },
+    &catena_console::ConsoleModule,
     &catena_backup::BackupModule,
     &catena_mesh_control::MeshModule,
     &catena_scaler::ScalerModule,
@@ -40,12 +26,17 @@ static IN_USE: OnceLock<Vec<&'static dyn Module>> = OnceLock::new();
 
 /// Adds services to [`MODULES`], before the command line is parsed.
 pub(crate) fn extend(more: &[&'static dyn Module]) {
-    IN_USE.get_or_init(|| [MODULES, more].concat());
+    IN_USE.get_or_init(|| with_declared_keys([MODULES, more].concat()));
 }
 
 /// All services of this program.
 pub(crate) fn all() -> &'static [&'static dyn Module] {
-    IN_USE.get_or_init(|| MODULES.to_vec())
+    IN_USE.get_or_init(|| with_declared_keys(MODULES.to_vec()))
+}
+
+fn with_declared_keys(modules: Vec<&'static dyn Module>) -> Vec<&'static dyn Module> {
+    catena_key_roots::declare(modules.iter().flat_map(|module| module.key_roots()));
+    modules
 }
 
 /// The names of these services, separated by commas and spaces.
@@ -70,18 +61,14 @@ pub(crate) fn local() -> &'static [&'static dyn Module] {
     LOCAL.get_or_init(|| all().iter().copied().filter(|it| it.is_local()).collect())
 }
 
-/// The health checks that built-in services declare.
-pub(crate) fn declared_checks(app: &App) -> DeclaredChecks {
-    DeclaredChecks(vec![Arc::new(catena_backup::Records::new(app))])
-}
-
 #[cfg(test)]
 mod tests {
     #[test]
     fn writers_of_keys_are_built_in_services() {
-        for root in &catena_key_roots::ROOTS {
+        let modules = super::all();
+        for root in catena_key_roots::all() {
             for writer in root.writers {
-                let is_known = super::MODULES.iter().any(|module| module.name() == *writer);
+                let is_known = modules.iter().any(|module| module.name() == *writer);
                 assert!(is_known, "{}: {writer}", root.prefix);
             }
         }

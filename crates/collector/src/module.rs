@@ -296,7 +296,7 @@ async fn start_alerts(
 ) -> Result<Arc<Alerts>, StartError> {
     let (app, settings) = (context.app(), &context.settings);
     let receivers = receivers(settings)?;
-    let declared = context.argument()?;
+    let declared = crate::health::DeclaredChecks::of(context.modules(), context.app());
     let alerts = Arc::new(Alerts::open(app, history.clone(), database, receivers, declared).await);
     let stopped = alerts.clone();
     context.after_shutdown(async move { stopped.stop().await });

@@ -11,14 +11,17 @@ pub(crate) fn failure(status: u16, message: impl Display) -> Error {
     Error::new(status, "CONSOLE", message.to_string())
 }
 
-pub(crate) fn invalid(message: impl Display) -> Error {
+/// An error in the request.
+pub fn invalid(message: impl Display) -> Error {
     failure(400, message)
 }
 
-pub(crate) fn unavailable(message: impl Display) -> Error {
+/// An error of a source.
+pub fn unavailable(message: impl Display) -> Error {
     failure(503, message)
 }
 
-pub(crate) fn not_found(name: &str) -> Error {
+/// The error for a name that does not exist.
+pub fn not_found(name: &str) -> Error {
     failure(404, format!("{}{name}", t("not found: ", "未找到：")))
 }

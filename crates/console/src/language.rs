@@ -24,7 +24,7 @@ pub(crate) fn scope<F: Future>(is_chinese: bool, work: F) -> impl Future<Output 
 }
 
 /// A text in the language of the current request.
-pub(crate) fn t(english: &'static str, chinese: &'static str) -> &'static str {
+pub fn t(english: &'static str, chinese: &'static str) -> &'static str {
     match IS_CHINESE.try_with(|it| *it) {
         Ok(true) => chinese,
         _ => english,

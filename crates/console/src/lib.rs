@@ -1,7 +1,7 @@
-//! Internal: the web console. Only the `catena` program depends on this crate.
+//! Internal: the web console. A built-in service adds its pages with a [`section`].
 //!
 //! ```text
-//!   request ──► routes ──► session ─┬─ GET ──► pages ───┬─► sources: store, collector, chain, gateway
+//!   request ──► routes ──► session ─┬─ GET ──► pages ───┬─► sources: store, collector, gateway
 //!                                   └─ POST ─► changes ─┘
 //! ```
 //!
@@ -35,7 +35,25 @@ mod user;
 mod view;
 
 pub use module::ConsoleModule;
-pub use sources::{chain::OrderService, gateway::set_gateway, store::StatusSource};
+pub use sources::{gateway::set_gateway, store::StatusSource};
+
+/// What a built-in service builds its [`Section`](section::Section) from.
+pub mod section {
+    pub use crate::{
+        console::{Console, Outcome, Plan, Section},
+        errors::{invalid, not_found, unavailable},
+        language::t,
+        pages::traces_with,
+        params::{Params, link, link_to},
+        secrets::hide,
+        timeouts::{TIME_LIMIT, part},
+        user::User,
+        view::{
+            Action, Page, Tone, badge, buttons, card, field, millis, problem, select, shorten,
+            table, time, try_card,
+        },
+    };
+}
 
 /// The console's name in the registry.
 pub const CONSOLE: &str = "catena-console";

@@ -9,20 +9,14 @@ use crate::{
     CONSOLE,
     console::Console,
     routes,
-    sources::{
-        chain::OrderService,
-        gateway::{GATEWAY, GATEWAY_CA, Gateway},
-    },
+    sources::gateway::{GATEWAY, GATEWAY_CA, Gateway},
     timeouts::TIME_LIMIT,
 };
 
 const SETTINGS: [Key; 2] = [GATEWAY.key, GATEWAY_CA.key];
 
 /// The console.
-pub struct ConsoleModule {
-    /// The service whose orders it shows and repairs.
-    pub orders: OrderService,
-}
+pub struct ConsoleModule;
 
 #[tonic::async_trait]
 impl Module for ConsoleModule {
@@ -55,7 +49,7 @@ impl Module for ConsoleModule {
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
-        let console = Console::new(context, self.orders)?;
+        let console = Console::new(context)?;
         if context.app().authenticator().is_some() {
             context.spawn(console.clone().learn_query_key());
         }

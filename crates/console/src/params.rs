@@ -15,7 +15,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
 
 /// The values are bytes, because keys of the store need not be text.
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Params(BTreeMap<String, Vec<u8>>);
+pub struct Params(BTreeMap<String, Vec<u8>>);
 
 impl Params {
     pub(crate) fn of_query(query: &str) -> Self {
@@ -42,7 +42,8 @@ impl Params {
         String::from_utf8_lossy(self.bytes(name))
     }
 
-    pub(crate) fn text(&self, name: &str) -> String {
+    /// A field without surrounding spaces; empty if it is absent.
+    pub fn text(&self, name: &str) -> String {
         catena_text::trim(&self.untrimmed(name)).to_owned()
     }
 
@@ -68,7 +69,7 @@ impl Params {
     }
 
     /// A link to the same page, with another value for one field.
-    pub(crate) fn link_with(&self, name: &str, value: impl AsRef<[u8]>) -> String {
+    pub fn link_with(&self, name: &str, value: impl AsRef<[u8]>) -> String {
         self.link_with_all(&[(name, value.as_ref())])
     }
 
@@ -82,7 +83,7 @@ impl Params {
 }
 
 /// A relative link. All pages are in one directory.
-pub(crate) fn link(page: &str, fields: &[(&str, &[u8])]) -> String {
+pub fn link(page: &str, fields: &[(&str, &[u8])]) -> String {
     let encode = |text| percent_encode(text, ESCAPED);
     let fields = fields.iter().filter(|(_, value)| !value.is_empty());
     let fields =
@@ -91,6 +92,6 @@ pub(crate) fn link(page: &str, fields: &[(&str, &[u8])]) -> String {
 }
 
 /// A link with one field.
-pub(crate) fn link_to(page: &str, name: &str, value: impl AsRef<[u8]>) -> String {
+pub fn link_to(page: &str, name: &str, value: impl AsRef<[u8]>) -> String {
     link(page, &[(name, value.as_ref())])
 }

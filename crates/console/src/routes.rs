@@ -107,16 +107,27 @@ async fn read(
     let open = user.as_mut().map_or(Ok(None), |user| {
         access::enter(&console, user, &name, &params)
     });
-    let has_orders = user.is_ok() && console.chain.is_in_use().await;
+    let sections = if user.is_ok() {
+        console.sections().await
+    } else {
+        Vec::new()
+    };
+    let section = sections
+        .iter()
+        .copied()
+        .find(|section| section.pages().contains(&&*name));
     let page = match (&user, &open) {
         (Err(error), _) => pages::sign_in(&console, error),
         (_, Err(error)) => Page::of_error(error),
-        _ if pages::section(&name) == "orders" && !has_orders => Page::of_error(&not_found(&name)),
         _ if name == "span" => {
             return cookies.add_to(fragment(pages::span(&console, &params).await));
         }
         (Ok(user), Ok(open)) => {
-            namespace::scope(open.clone(), pages::render(&console, user, &name, &params)).await
+            namespace::scope(
+                open.clone(),
+                pages::render(&console, user, section, &name, &params),
+            )
+            .await
         }
     };
 
@@ -125,13 +136,20 @@ async fn read(
         section: if open.is_some() {
             "namespaces"
         } else {
-            pages::section(&name)
+            section.map_or_else(|| pages::section(&name), |section| section.pages()[0])
         },
         namespace: open.as_deref().unwrap_or(console.app.namespace()),
         user: user.as_ref().ok(),
         theme: cookie(&headers, "catena_theme").unwrap_or_default(),
         has_quorum: console.store.has_quorum(),
-        has_orders,
+        added: sections
+            .iter()
+            .map(|section| (section.pages()[0], section.title()))
+            .collect(),
+        search_subjects: sections
+            .iter()
+            .filter_map(|section| section.search_subject())
+            .collect(),
         search: params.text("q"),
     };
     cookies.add_to(html(page.status, frame.around(&page)))

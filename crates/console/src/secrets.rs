@@ -22,7 +22,7 @@ pub(crate) fn closed_prefix(key: &[u8]) -> Option<&'static str> {
 }
 
 /// A text without its secrets.
-pub(crate) fn hide(text: &str) -> String {
+pub fn hide(text: &str) -> String {
     replace(text, |_| HIDDEN.to_owned())
 }
 

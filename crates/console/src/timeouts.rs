@@ -10,13 +10,13 @@ use crate::{errors::unavailable, language::t};
 
 /// The time limit of requests. Pages have shorter limits for each of their parts; a reconciliation
 /// can take this long.
-pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(120);
+pub const TIME_LIMIT: Duration = Duration::from_secs(120);
 
 /// How long a page waits for one of its parts. It shows the other parts in any case.
 pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Limits the time for a part of a page.
-pub(crate) fn part<'a, T: 'a>(
+pub fn part<'a, T: 'a>(
     read: impl Future<Output = Result<T>> + Send + 'a,
 ) -> BoxFuture<'a, Result<T>> {
     within(PART_TIMEOUT, Box::pin(read))

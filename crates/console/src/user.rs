@@ -12,7 +12,8 @@ const WRITE_SCOPE: &str = "console-write";
 /// Permits all three.
 pub(crate) const ADMIN_SCOPE: &str = "admin";
 
-pub(crate) struct User {
+/// The sender of a request.
+pub struct User {
     /// The author of changes.
     pub(crate) name: String,
     /// Otherwise the user has only the scopes of some [namespaces](crate::namespace).
@@ -63,7 +64,7 @@ impl User {
     }
 
     /// A text that can quote a value, such as the reason why a service has rejected a document.
-    pub(crate) fn quote<'a>(&self, text: &'a str) -> &'a str {
+    pub fn quote<'a>(&self, text: &'a str) -> &'a str {
         if self.sees_values || text.is_empty() {
             text
         } else {

@@ -4,7 +4,10 @@
 //! here, and keep no lists of their own. A key outside the table belongs to an application.
 //! The console's editor writes no key of the table.
 //!
-//! Most keys have the form `/ROOT/v1/NAMESPACE/NAME`.
+//! Most keys have the form `/ROOT/v1/NAMESPACE/NAME`. A program adds the roots of its built-in services with
+//! [`declare`].
+
+use std::sync::OnceLock;
 
 /// How much a restore raises the store's revision: more than a week of 1,000 writes per second. etcd's manual
 /// recommends the same number.
@@ -61,12 +64,29 @@ pub struct Root {
     pub is_expendable: bool,
     /// The built-in services whose role may write all of its keys in their namespace.
     pub writers: &'static [&'static str],
+    /// A folder whose keys commands delete one at a time, each with at most one further key.
+    pub records: Option<&'static str>,
+    /// In its keys, a secret follows this text. The audit log omits that secret.
+    pub secret_after: Option<&'static str>,
 }
 
 const DOCUMENT_WRITERS: &[&str] = &["gateway", "console", "region"];
 
+/// The roots of built-in services.
+static DECLARED: OnceLock<Vec<&'static Root>> = OnceLock::new();
+
+/// Adds the roots of a program's built-in services, before anything looks a key up. Only the first call counts.
+pub fn declare(roots: impl IntoIterator<Item = &'static Root>) {
+    DECLARED.get_or_init(|| roots.into_iter().collect());
+}
+
 /// All roots.
-pub const ROOTS: [Root; 31] = [
+pub fn all() -> impl Iterator<Item = &'static Root> {
+    let declared = DECLARED.get().into_iter().flatten();
+    OWN.iter().chain(declared.copied())
+}
+
+static OWN: [Root; 28] = [
     // The registry.
     root("/registry/v1/", Kind::Data)
         .expendable()
@@ -111,6 +131,8 @@ pub const ROOTS: [Root; 31] = [
     root("/auth/v1/", Kind::Grant)
         .written_by(&["gateway", "console"])
         .secret()
+        .with_records("accounts/")
+        .with_secret_after("/sessions/")
         .with(&[
             ("accounts/", Kind::Account),
             ("revoked/", Kind::Revocation),
@@ -141,7 +163,9 @@ pub const ROOTS: [Root; 31] = [
         .written_by(&["gateway"])
         .secret()
         .routine(),
+    // The id of a job fetches its response.
     root("/jobs/v1/", Kind::Data)
+        .with_secret_after("/v1/")
         .written_by(&["gateway"])
         .secret()
         .routine(),
@@ -149,16 +173,7 @@ pub const ROOTS: [Root; 31] = [
         .expendable()
         .written_by(&["gateway"])
         .routine(),
-    // Services and their databases.
-    root("/chat/v1/", Kind::Data)
-        .written_by(&["chat"])
-        .routine(),
-    root("/users/v1/", Kind::Data).written_by(&["user"]),
-    // The first caller of the order service creates the secret, and that can be the console.
-    root("/order-chain/v1/", Kind::Data)
-        .written_by(&["order", "inventory", "payment", "notification", "console"])
-        .secret()
-        .with(&[("key", Kind::SharedSecret)]),
+    // The databases of services.
     root("/databases/v1/", Kind::DatabaseIdentity)
         .routine()
         .of_processes(),
@@ -188,7 +203,8 @@ pub const ROOTS: [Root; 31] = [
         .routine(),
 ];
 
-const fn root(prefix: &'static str, kind: Kind) -> Root {
+/// A root with namespaces, whose keys are of one kind.
+pub const fn root(prefix: &'static str, kind: Kind) -> Root {
     Root {
         prefix,
         kind,
@@ -199,15 +215,15 @@ const fn root(prefix: &'static str, kind: Kind) -> Root {
         is_of_processes: false,
         is_expendable: false,
         writers: &[],
+        records: None,
+        secret_after: None,
     }
 }
 
 impl Root {
     /// The root of a key; `None` for a key of an application.
     pub fn of(key: &[u8]) -> Option<&'static Self> {
-        ROOTS
-            .iter()
-            .find(|root| key.starts_with(root.prefix.as_bytes()))
+        all().find(|root| key.starts_with(root.prefix.as_bytes()))
     }
 
     /// The start of the keys that the processes of a namespace use.
@@ -219,12 +235,30 @@ impl Root {
         }
     }
 
-    const fn with(mut self, parts: &'static [(&'static str, Kind)]) -> Self {
+    /// Gives some of its keys other kinds. A name that ends with a slash is a folder.
+    #[must_use]
+    pub const fn with(mut self, parts: &'static [(&'static str, Kind)]) -> Self {
         self.parts = parts;
         self
     }
 
-    const fn written_by(mut self, writers: &'static [&'static str]) -> Self {
+    /// Sets [`records`](Self::records).
+    #[must_use]
+    pub const fn with_records(mut self, folder: &'static str) -> Self {
+        self.records = Some(folder);
+        self
+    }
+
+    /// Sets [`secret_after`](Self::secret_after).
+    #[must_use]
+    pub const fn with_secret_after(mut self, text: &'static str) -> Self {
+        self.secret_after = Some(text);
+        self
+    }
+
+    /// Sets [`writers`](Self::writers).
+    #[must_use]
+    pub const fn written_by(mut self, writers: &'static [&'static str]) -> Self {
         self.writers = writers;
         self
     }
@@ -234,7 +268,9 @@ impl Root {
         self
     }
 
-    const fn secret(mut self) -> Self {
+    /// Sets [`is_secret`](Self::is_secret).
+    #[must_use]
+    pub const fn secret(mut self) -> Self {
         self.is_secret = true;
         self
     }
@@ -244,7 +280,9 @@ impl Root {
         self
     }
 
-    const fn routine(mut self) -> Self {
+    /// Sets [`is_routine`](Self::is_routine).
+    #[must_use]
+    pub const fn routine(mut self) -> Self {
         self.is_routine = true;
         self
     }
@@ -301,7 +339,7 @@ impl<'a> Key<'a> {
 /// The keys of the [shared secrets](Kind::SharedSecret) of a namespace.
 pub fn shared_secrets(namespace: &str) -> Vec<String> {
     let mut keys = Vec::new();
-    for root in &ROOTS {
+    for root in all() {
         let parts = root
             .parts
             .iter()
@@ -344,10 +382,8 @@ mod tests {
 
     #[test]
     fn every_key_has_one_root_and_secrets_are_hidden() {
-        for root in &ROOTS {
-            let wider = ROOTS
-                .iter()
-                .filter(|other| root.prefix.starts_with(other.prefix));
+        for root in all() {
+            let wider = all().filter(|other| root.prefix.starts_with(other.prefix));
             assert_eq!(wider.count(), 1, "{}", root.prefix);
         }
         for key in shared_secrets("a") {

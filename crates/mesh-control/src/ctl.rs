@@ -80,7 +80,7 @@ pub(crate) fn command() -> Command {
                     Arg::new("path")
                         .value_name("PATH")
                         .required(true)
-                        .help("Such as /orders/7 or /shop.Orders/Get"),
+                        .help("Such as /items/7 or /shop.Items/Get"),
                 ),
         )
         .subcommand(Command::new("authority").about(

@@ -11,7 +11,9 @@
 #[doc(hidden)]
 pub mod chain;
 pub mod chat;
+pub mod demo;
 mod inventory;
+mod key_roots;
 mod notification;
 mod order;
 mod payment;

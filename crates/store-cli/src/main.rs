@@ -1,9 +1,15 @@
-//! The `catena-store` program. All code is in `catena-member-cli`.
+//! The `catena-store` program. Its commands are in `catena-member-cli`.
+
+// Depending on that crate would compile all services.
+#[path = "../../services/src/key_roots.rs"]
+mod key_roots;
 
 use std::process::ExitCode;
 
 use catena_allocator as _;
 
 fn main() -> ExitCode {
+    let of_services = [&key_roots::USERS, &key_roots::CHAT, &key_roots::ORDER_CHAIN];
+    catena_key_roots::declare(of_services.into_iter().flatten());
     catena_member_cli::store_program::main()
 }

@@ -2,7 +2,6 @@
 
 use std::{fs, path::Path, process::Command};
 
-use catena_key_roots::ROOTS;
 use framework::{copy_dir, free_port, http_request_with};
 
 use crate::{
@@ -189,7 +188,7 @@ fn each_deleted_root_is_written_again_or_reported() {
 
     // Most roots are empty in this small system.
     let mut mistakes = Vec::new();
-    for root in &ROOTS {
+    for root in catena::key_roots() {
         // The deletion of this root would take the earlier reports with it.
         if root.prefix == "/observe/v1/" {
             undo_reported(&member, dir.path(), &mut mistakes);

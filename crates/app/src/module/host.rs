@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use catena_auth::Operation;
 use catena_config::{Config, ConfigOptions, Keyring, Parser, Reader};
-use catena_middleware::Outbound;
 use catena_telemetry::log::LevelControl;
 use catena_util::task::spawn;
 use futures_util::{FutureExt, future::BoxFuture};

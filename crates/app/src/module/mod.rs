@@ -12,11 +12,12 @@
 //! | settings that are [`live`](Key::live), [`tables`](Module::tables) | the service while it runs; `ctl config put`, which refuses what the service would reject |
 //! | [`names`](Module::names), [`known_names`](Module::known_names) | each publication of a document, to find typos |
 //! | [`check`](Module::check), [`examine`](Module::examine) | `doctor` |
+//! | [`key_roots`](Module::key_roots) | `ctl grant`, backups, the audit log, the console |
+//! | [`add_parts`](Module::add_parts): health checks, sections of the console | `status`, alerts, the console |
 //! | [`queue`](Module::queue) | `ctl grant`, and backups |
 //! | [`database`](Module::database), [`port_flag`](Module::port_flag) | `up`, `dev`; the manifests for Kubernetes |
 //! | [`commands`](Module::commands), [`read_only_commands`](Module::read_only_commands) | `ctl`, and its audit records |
 //!
-//! A service that keeps keys in the store also needs a line in the table of `catena-key-roots`.
 //! `tests/services/module/notes` is a small example.
 
 mod author;
@@ -30,6 +31,7 @@ mod log_levels;
 #[expect(clippy::module_inception, reason = "a file is named after its type")]
 mod module;
 mod offer;
+mod parts;
 pub mod program;
 pub mod rest;
 mod review;
@@ -40,12 +42,14 @@ mod visitors;
 
 pub use author::{AuthStatusError, command_author};
 pub use catena_config::{Reader, Result as DocumentResult};
+pub use catena_key_roots as key_roots;
 pub use clap;
 pub use documents::{Documents, config_center, verified_author};
 pub use finding::{Finding, Severity};
 pub use host::{Context, Host, Urls};
-pub use module::{DatabaseFile, Examples, Module, Placement, PortFlag, RootKeys};
+pub use module::{CompleteRecovery, DatabaseFile, Examples, Module, Placement, PortFlag, RootKeys};
 pub use offer::{Offer, record_setting};
+pub use parts::Parts;
 pub use review::{KnownNames, Lookup, Names, main_name};
 pub use settings::{ModuleSettings, check, check_address, declare};
 pub use shared_key::SharedKey;

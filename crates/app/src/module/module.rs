@@ -126,9 +126,18 @@ pub trait Module: Sync {
         None
     }
 
+    /// The roots of its keys in the store.
+    fn key_roots(&self) -> &'static [catena_key_roots::Root] {
+        &[]
+    }
+
+    /// Adds its health checks, as a `CheckSource` of the collector, and its pages, as a `Section` of the
+    /// console. These run in other processes, also while the service is down.
+    fn add_parts(&self, _app: &App, _parts: &mut super::Parts) {}
+
     /// If its keys in the store depend on each other, a function that makes them fit after a recovery has
     /// changed some of them. The function's error refuses the recovery.
-    fn complete_recovery(&self) -> Option<fn(&mut RootKeys) -> Result<(), String>> {
+    fn complete_recovery(&self) -> Option<CompleteRecovery> {
         None
     }
 
@@ -192,6 +201,9 @@ pub trait Module: Sync {
         Ok(String::new())
     }
 }
+
+/// Changes keys so that they fit each other, or returns the reason why they cannot.
+pub type CompleteRecovery = fn(&mut RootKeys) -> Result<(), String>;
 
 /// The values below one root in one namespace, by the rest of their keys.
 pub type RootKeys = std::collections::BTreeMap<String, bytes::Bytes>;

@@ -41,7 +41,7 @@ impl AuthSettings {
   # Reading, listing, changing and deleting users needs one of these scopes.
   manage-users: [admin]
   # access:
-  #   - {{ path: "/users/{{id}}", methods: [GET], scopes: [support, admin] }}
+  #   - {{ path: "/reports/{{*rest}}", scopes: [support, admin] }}
   #   - {{ path: "/news/{{*rest}}", public: true }}
 "#
         ))

@@ -125,7 +125,7 @@ mod tests {
             ("/auth/v1/default/revoked/id", 7, true),
             ("/certificates/v1/locked-out/id", 0, true),
             ("/mesh/v1/default/tokens/shop/digest", 0, false),
-            ("/order-chain/v1/default/key", 0, false),
+            ("/observe/v1/default/ingest-key", 0, false),
         ] {
             let saved = key("a", lease)
                 .into_values()

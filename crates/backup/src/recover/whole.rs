@@ -24,10 +24,14 @@ pub(super) async fn complete(
         let Some(root) = Root::of(&change.key) else {
             continue;
         };
-        let mut writers = modules
-            .iter()
-            .filter(|module| root.writers.contains(&module.name()));
-        if let Some(complete) = writers.find_map(|module| module.complete_recovery()) {
+        let owns_root = |module: &dyn Module| {
+            module
+                .key_roots()
+                .iter()
+                .any(|own| own.prefix == root.prefix)
+        };
+        let mut owners = modules.iter().filter(|module| owns_root(**module));
+        if let Some(complete) = owners.find_map(|module| module.complete_recovery()) {
             completions.insert(root.prefix_in(Key::of(&change.key).namespace), complete);
         }
     }

@@ -1,11 +1,11 @@
 //! Notices when somebody deletes keys that Catena needs, and reports the revision that must be undone.
 //!
-//! Events do not say which request has deleted a key. But Catena's own commands remove one account, one
-//! document or one user at a time. So a revision is reported if it has
+//! Events do not say which request has deleted a key. But Catena's own commands remove one document
+//! or one record, such as an account, at a time. So a revision is reported if it has
 //!
 //! - deleted a shared secret,
 //! - deleted a revocation whose lease has not ended, or
-//! - emptied a root, or the folder of the accounts or users, in a way that no command does, and one of
+//! - emptied a root, or its folder of records, in a way that no command does, and one of
 //!   the keys had no lease.
 //!
 //! Keys that the running system has written again do not count. A new secret is not the old one, so it
@@ -23,7 +23,7 @@ use catena_client::{
     },
     request,
 };
-use catena_key_roots::{Key, Kind, ROOTS};
+use catena_key_roots::{Key, Kind};
 use catena_util::task::join_all;
 use tokio::time::sleep;
 
@@ -40,12 +40,13 @@ const SUSPECTS_MAX: usize = 100;
 
 /// Watches the roots in the namespace of `app`. Never returns.
 pub(super) async fn watch(app: App) {
-    let roots = ROOTS.iter().filter(|root| !root.is_expendable);
+    let roots = catena_key_roots::all().filter(|root| !root.is_expendable);
     let watches = roots.map(|root| {
         let watch = RootWatch {
             kv: app.kv(),
             records: Records::new(&app),
             prefix: root.prefix_in(app.namespace()),
+            folder: root.records,
             next_revision: 0,
         };
         watch.run()
@@ -57,6 +58,8 @@ struct RootWatch {
     kv: Arc<dyn Kv>,
     records: Records,
     prefix: String,
+    /// The root's folder of [records](catena_key_roots::Root::records).
+    folder: Option<&'static str>,
     /// The first revision that is not yet judged; 0 before the first watch.
     next_revision: i64,
 }
@@ -147,22 +150,26 @@ impl RootWatch {
         Ok(())
     }
 
-    /// The folder of the accounts or of the users, if several of these keys are in it.
+    /// The folder of the records, if several of these keys are in it.
     fn folder_with_several(&self, keys: &[Bytes]) -> Option<&'static str> {
-        ["accounts/", "ids/"].into_iter().find(|folder| {
-            let start = format!("{}{folder}", self.prefix);
-            let inside = keys.iter().filter(|key| key.starts_with(start.as_bytes()));
-            inside.count() > 1
-        })
+        self.folder.filter(|_| self.count_records(keys) > 1)
+    }
+
+    fn count_records(&self, keys: &[Bytes]) -> usize {
+        let Some(folder) = self.folder else {
+            return 0;
+        };
+        let start = format!("{}{folder}", self.prefix);
+        keys.iter()
+            .filter(|key| key.starts_with(start.as_bytes()))
+            .count()
     }
 
     /// Whether one of Catena's commands may have deleted these keys. None deletes the whole history of
     /// a document, or a document without the key that describes it.
     async fn may_be_command(&self, keys: &[Bytes]) -> Result<bool> {
         let [key] = keys else {
-            // A user and its address.
-            let is_user = |key: &Bytes| Key::of(key).name.starts_with("ids/");
-            return Ok(keys.len() == 2 && is_user(&keys[1]));
+            return Ok(keys.len() == 2 && self.count_records(keys) == 1);
         };
         let Key {
             kind,

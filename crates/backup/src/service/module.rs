@@ -8,8 +8,11 @@ use std::{
 
 use catena_app::{
     Access, App, RunningService, Service, StartError,
-    module::{Context, Key, Module, ModuleSettings, SettingValue, SharedKey, TypedKey, parse},
+    module::{
+        Context, Key, Module, ModuleSettings, Parts, SettingValue, SharedKey, TypedKey, parse,
+    },
 };
+use catena_collector::health::CheckSource;
 use tempfile::TempDir;
 
 use super::{
@@ -261,6 +264,10 @@ impl Module for BackupModule {
 
     fn serves(&self) -> &'static str {
         "backups, /readyz, /metrics"
+    }
+
+    fn add_parts(&self, app: &App, parts: &mut Parts) {
+        parts.add::<dyn CheckSource>(Arc::new(Records::new(app)));
     }
 
     fn settings(&self) -> Vec<Key> {

@@ -82,8 +82,6 @@ impl Process {
 
         process.store.pass_to(&process.services);
         process.services.pass(health);
-        let declared_checks = modules::declared_checks(process.services.app());
-        process.services.pass(declared_checks);
 
         for module in settings.services {
             match process.services.start(module).await {

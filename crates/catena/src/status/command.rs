@@ -123,7 +123,7 @@ async fn check(options: &Options) -> Result<Vec<Check>> {
     };
 
     let left = deadline.saturating_duration_since(Instant::now());
-    let declared = crate::modules::declared_checks(&app);
+    let declared = catena_collector::health::DeclaredChecks::of(crate::modules::all(), &app);
     let collector = Client::new(&app);
     let documents = config_center(app.kv(), crate::modules::all(), None);
     let list = async |limit| {

@@ -1,7 +1,11 @@
-//! [`DeclaredChecks`]: the checks of services whose crates depend on this one.
+//! [`DeclaredChecks`]: the health checks that built-in services declare.
 
 use std::{sync::Arc, time::Duration};
 
+use catena_app::{
+    App,
+    module::{Module, Parts},
+};
 use catena_client::Result;
 use catena_util::task::join_all;
 use tokio::time::{Instant, timeout_at};
@@ -23,17 +27,31 @@ pub trait CheckSource: Send + Sync {
     async fn checks(&self, limit: Duration) -> Vec<Check>;
 
     /// Forgets the failures of a place, because an operator has closed their incident.
-    async fn forget(&self, place: &str) -> Result<()>;
+    async fn forget(&self, _place: &str) -> Result<()> {
+        Ok(())
+    }
 
     /// The services that have an SQLite database on a machine.
-    async fn databases_on(&self, host: &str) -> Result<Vec<String>>;
+    async fn databases_on(&self, _host: &str) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
 }
 
-/// All sources of a program, which passes them to the collector and the console.
+/// All sources of a program.
 #[derive(Clone)]
-pub struct DeclaredChecks(pub Vec<Arc<dyn CheckSource>>);
+pub struct DeclaredChecks(Vec<Arc<dyn CheckSource>>);
 
 impl DeclaredChecks {
+    /// The sources that these services declare.
+    pub fn of(modules: &[&dyn Module], app: &App) -> Self {
+        Self(
+            modules
+                .iter()
+                .flat_map(|module| Parts::of(*module, app))
+                .collect(),
+        )
+    }
+
     pub(crate) async fn checks(&self, limit: Duration) -> Vec<Check> {
         let running = Vec::from_iter(self.0.iter().map(|source| source.checks(limit)));
         join_all(running).await.concat()

@@ -121,7 +121,7 @@ fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Che
             );
 
             let advice = "the gateways' logs have the cause, and so does `catena etcdctl get \
-                --prefix /acme/v1/ | grep -A1 /orders/`";
+                --prefix /acme/v1/ | grep -A1 orders/`";
             Some(check.with(State::Failure, advice))
         }
         "catena_buckets_unavailable" if metric.value > 0.0 => {

@@ -59,7 +59,7 @@ pub(crate) fn command() -> Command {
         flag(
             "name",
             "TEXT",
-            "Text in the name of the matching span, such as 'POST /orders'; text in double quotes \
+            "Text in the name of the matching span, such as 'POST /items'; text in double quotes \
              matches whole words",
         )
         .visible_alias("route"),

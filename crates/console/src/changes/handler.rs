@@ -6,9 +6,7 @@ use catena_app::audit::note_change;
 use catena_middleware::Result;
 use maud::{Markup, html};
 
-use super::{
-    Plan, changed, document, instance, key, operations, plan::Outcome, request, route, share,
-};
+use super::{Outcome, Plan, changed, document, instance, key, request, route, share, silence};
 use crate::{
     change_log,
     console::Console,
@@ -17,7 +15,6 @@ use crate::{
     params::Params,
     secrets::hide,
     user::User,
-    view::action_title,
 };
 
 /// Returns the preview of a change, or makes the change and returns its result.
@@ -52,7 +49,7 @@ pub(crate) async fn handle(
     (&params, &plan.state).hash(&mut hasher);
     let fingerprint = format!("{:016x}", hasher.finish());
     if !applies {
-        return Ok(preview(&action, &plan, &fingerprint));
+        return Ok(preview(console.action_title(&action), &plan, &fingerprint));
     }
     if seen != fingerprint.as_bytes() {
         return Err(changed());
@@ -67,7 +64,7 @@ pub(crate) async fn handle(
 
     let Outcome { summary, details } = outcome?;
     Ok(details.unwrap_or_else(
-        || html! { p.done { (action_title(&action)) " " (plan.object) ": " (summary) } },
+        || html! { p.done { (console.action_title(&action)) " " (plan.object) ": " (summary) } },
     ))
 }
 
@@ -88,19 +85,22 @@ async fn plan<'a>(
         "add-route" => route::add_route(console, user, params).await,
         "add-limit" => route::add_limit(console, user, params).await,
         "share" | "take-back" => share::plan(console, user, action, params).await,
-        "retry" | "confirm" | "cancel" => operations::repair(console, action, params).await,
-        "replay" | "discard" => operations::take_dead_letters(console, user, action, params).await,
-        "reconcile" => operations::reconcile(console).await,
-        "silence" => operations::silence(console, user, params).await,
-        "unsilence" => operations::unsilence(console, params).await,
+        "silence" => silence::begin(console, user, params).await,
+        "unsilence" => silence::end(console, params).await,
         "request" => request::plan(console, user, params),
-        _ => Err(invalid(format!("unknown action {action:?}"))),
+        _ => {
+            let mut sections = console.sections().await.into_iter();
+            let section =
+                sections.find(|section| section.actions().iter().any(|known| known.name == action));
+            let section = section.ok_or_else(|| invalid(format!("unknown action {action:?}")))?;
+            section.plan(console, user, action, params).await
+        }
     }
 }
 
-fn preview(action: &str, plan: &Plan<'_>, fingerprint: &str) -> Markup {
+fn preview(title: &str, plan: &Plan<'_>, fingerprint: &str) -> Markup {
     html! {
-        h2 { (action_title(action)) " " code { (plan.object) } }
+        h2 { (title) " " code { (plan.object) } }
         (plan.preview)
         button.primary type="button" data-seen=(fingerprint) { (t("Confirm", "确认")) }
     }

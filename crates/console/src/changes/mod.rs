@@ -8,12 +8,12 @@ mod document;
 mod handler;
 mod instance;
 mod key;
-mod operations;
-mod plan;
 mod request;
 mod route;
 mod share;
+mod silence;
 mod source_text;
 
 pub(crate) use handler::handle;
-use plan::{Plan, changed};
+
+use crate::console::{Outcome, Plan, changed};

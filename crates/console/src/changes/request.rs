@@ -8,7 +8,7 @@ use http::{HeaderName, HeaderValue, Request, Response, header, uri::PathAndQuery
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::{Plan, plan::Outcome};
+use super::{Outcome, Plan};
 use crate::{
     console::Console,
     errors::invalid,
@@ -71,12 +71,8 @@ fn build(user: &User, params: &Params, trace: &str) -> Result<Request<Bytes>> {
         .parse::<PathAndQuery>()
         .ok()
         .filter(|_| path.starts_with('/'));
-    let path = path.ok_or_else(|| {
-        invalid(t(
-            "expected a path such as /orders",
-            "应为 /orders 这样的路径",
-        ))
-    })?;
+    let path =
+        path.ok_or_else(|| invalid(t("expected a path such as /ping", "应为 /ping 这样的路径")))?;
     let mut request = Request::builder().method(&*method).uri(path);
 
     let body = params.text("body");

@@ -33,10 +33,15 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
     let routes = Rule::all(settings.as_ref().unwrap_or(&Value::Null), ROUTES);
     let document = api.as_ref().unwrap_or(&Value::Null);
     let chosen = Some(params.text("route")).filter(|route| !route.is_empty());
-    let first = match document["paths"]["/orders"].is_null() {
-        true => "GET /ping",
-        false => "POST /orders",
+    let is_served = |request: &&str| {
+        let (_method, path) = request.split_once(' ').unwrap_or_default();
+        !document["paths"][path].is_null()
     };
+    let sections = console.sections().await;
+    let mut suggested = sections
+        .iter()
+        .filter_map(|section| section.first_request());
+    let first = suggested.find(is_served).unwrap_or("GET /ping");
     let chosen = chosen.unwrap_or_else(|| first.to_owned());
     let (method, path) = chosen.split_once(' ').unwrap_or_default();
 

@@ -9,7 +9,7 @@ use crate::{
     language::t,
     params::Params,
     user::User,
-    view::{Page, Paging, Tone, action_title, badge, table, time},
+    view::{Page, Paging, Tone, badge, table, time},
 };
 
 const PAGE_ENTRIES: usize = 100;
@@ -17,11 +17,12 @@ const PAGE_ENTRIES: usize = 100;
 pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let entries = change_log::read(console, user, change_log::ENTRIES_MAX).await?;
     let paging = Paging::new(params, entries.len(), PAGE_ENTRIES)?;
-    let content = html! { section.card { (entries_table(&entries[paging.range])) (paging.links) } };
+    let content =
+        html! { section.card { (entries_table(console, &entries[paging.range])) (paging.links) } };
     Ok(Page::new(t("Changes", "变更记录"), content))
 }
 
-pub(super) fn entries_table(entries: &[Entry]) -> Markup {
+pub(super) fn entries_table(console: &Console, entries: &[Entry]) -> Markup {
     let titles = [
         t("Time", "时间"),
         t("Author", "操作人"),
@@ -34,7 +35,7 @@ pub(super) fn entries_table(entries: &[Entry]) -> Markup {
             tr {
                 td { (time(entry.at_ms)) }
                 td { (entry.author) }
-                td { (action_title(&entry.action)) " " code { (entry.object) } }
+                td { (console.action_title(&entry.action)) " " code { (entry.object) } }
                 td {
                     @match &entry.outcome {
                         Some(Ok(summary)) => (summary),

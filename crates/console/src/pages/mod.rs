@@ -12,7 +12,6 @@ mod keys;
 mod leases;
 mod mesh;
 mod namespaces;
-pub(crate) mod orders;
 mod overview;
 mod regions;
 mod render;
@@ -24,4 +23,5 @@ mod traces;
 mod waterfall;
 
 pub(crate) use render::{render, section, sign_in};
+pub use traces::traces_with;
 pub(crate) use waterfall::span;

@@ -84,7 +84,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
             }
             @match &topology {
                 Ok(topology) if topology.edges.is_empty() => {
-                    p.muted { (t("No calls yet. Run `catena demo`, or send a request on the API page.", "还没有调用。请运行 `catena demo`，或在 API 页面发送请求。")) }
+                    p.muted { (t("No calls yet. Send a request on the API page.", "还没有调用。请在 API 页面发送请求。")) }
                 }
                 Ok(topology) => (graph(topology)),
                 Err(error) => (problem(error)),
@@ -95,7 +95,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
             div {
                 (try_card(t("Members of the store", "存储成员"), &cluster, |it| members(it, &down)))
                 (try_card(t("Last changes", "最近的变更"), &changes, |entries| html! {
-                    (entries_table(entries))
+                    (entries_table(console, entries))
                     p { a href="changes" { (t("All changes", "全部变更")) } }
                 }))
             }

@@ -6,11 +6,10 @@ use futures_util::future::BoxFuture;
 use maud::html;
 
 use super::{
-    alerts, api, changes, charts, documents, keys, orders, overview, search, services, traces,
-    waterfall,
+    alerts, api, changes, charts, documents, keys, overview, search, services, traces, waterfall,
 };
 use crate::{
-    console::Console,
+    console::{Console, Section},
     errors::not_found,
     language::t,
     params::Params,
@@ -19,8 +18,18 @@ use crate::{
 };
 
 /// A page or its error, below a notice if it lacks the data of a collector.
-pub(crate) async fn render(console: &Console, user: &User, name: &str, params: &Params) -> Page {
-    let (page, gaps) = catena_collector::with_gaps(by_name(console, user, name, params)).await;
+pub(crate) async fn render(
+    console: &Console,
+    user: &User,
+    section: Option<&dyn Section>,
+    name: &str,
+    params: &Params,
+) -> Page {
+    let page = match section {
+        Some(section) => section.page(console, user, name, params),
+        None => by_name(console, user, name, params),
+    };
+    let (page, gaps) = catena_collector::with_gaps(page).await;
     let page = page.unwrap_or_else(|error| Page::of_error(&error));
     let content = html! {
         @if !gaps.is_empty() {
@@ -54,9 +63,6 @@ fn by_name<'a>(
         "namespace" => Box::pin(super::namespaces::one(console, user, params)),
         "traces" => Box::pin(traces::list(console, params)),
         "trace" => Box::pin(waterfall::page(console, params)),
-        "orders" => Box::pin(orders::list(console, user, params)),
-        "order" => Box::pin(orders::one(console, user, params)),
-        "dead-letters" => Box::pin(orders::dead(console, user, params)),
         "alerts" => Box::pin(alerts::page(console, user)),
         "api" => Box::pin(api::page(console, user, params)),
         "search" => Box::pin(search::page(console, user, params)),
@@ -72,7 +78,6 @@ pub(crate) fn section(name: &str) -> &str {
         "service" | "charts" => "services",
         "key" | "documents" | "document" | "audit" | "leases" | "clients" => "keys",
         "trace" => "traces",
-        "order" | "dead-letters" => "orders",
         other => other,
     }
 }

@@ -1,9 +1,10 @@
 //! The results of the search box.
 
 use catena_middleware::Result;
+use catena_util::task::join_all;
 use maud::html;
 
-use super::{documents, keys, orders::orders_table, services};
+use super::{documents, keys, services};
 use crate::{
     console::Console,
     errors::invalid,
@@ -27,14 +28,16 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
         )));
     }
 
-    let order = async {
-        text.parse::<u64>().map_err(invalid)?;
-        console.chain.order(&text).await
+    let of_sections = async {
+        let sections = console.sections().await.into_iter();
+        let searches =
+            sections.map(|section| part(async { Ok(section.search(console, &text).await) }));
+        join_all(searches.collect::<Vec<_>>()).await
     };
-    let (keys, (services, _), order, trace) = tokio::join!(
+    let (keys, (services, _), cards, trace) = tokio::join!(
         console.store.search(&text, params.bytes("from"), user),
         services::names(console),
-        part(order),
+        of_sections,
         part(console.collector.trace(&text)),
     );
 
@@ -70,7 +73,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
     ];
 
     let content = html! {
-        @if let Ok(order) = order { (card(t("Orders", "订单"), &orders_table(&[order]))) }
+        @for card in cards.iter().flatten().flatten() { (card) }
         @for (title, links) in groups.iter().filter(|(_, links)| !links.is_empty()) {
             (card(title, &html! { ul { @for (link, text) in links { li { a href=(link) { (text) } } } } }))
         }

@@ -53,7 +53,7 @@ pub(super) async fn list(console: &Console, params: &Params) -> Result<Page> {
             div.row {
                 (select(t("Service", "服务"), "service", &chosen, &services))
                 (input(t("Version", "版本"), "version", ""))
-                (input(t("Route or span", "路由或 Span"), "name", "POST /orders"))
+                (input(t("Route or span", "路由或 Span"), "name", "GET /ping"))
                 (select(t("Status", "状态"), "status", &params.text("status"), &[any, ("ok", t("succeeded", "成功")), ("error", t("failed", "失败"))]))
                 (input(t("Attributes", "属性"), "attributes", r#"key=value, key="a, b""#))
             }
@@ -197,6 +197,15 @@ fn search(params: &Params) -> Result<Search> {
         // One more tells whether there is a further page.
         limit: Some(RESULTS + 1),
     })
+}
+
+/// A table of the traces that have a span with this attribute.
+pub async fn traces_with(console: &Console, attribute: &str, value: &str) -> Result<Markup> {
+    let search = Search {
+        attributes: vec![(attribute.to_owned(), value.to_owned())],
+        ..Search::default()
+    };
+    Ok(summaries(&console.collector.search_traces(&search).await?))
 }
 
 pub(super) fn summaries(traces: &[TraceSummary]) -> Markup {

@@ -1,6 +1,5 @@
 //! The clients of the parts that the console shows.
 
-pub(crate) mod chain;
 pub(crate) mod document;
 pub(crate) mod gateway;
 mod instance_keys;

@@ -113,6 +113,11 @@ impl Store {
         Ok(self.range(request::get(key)).await?.pop())
     }
 
+    /// A value that is never shown.
+    pub(crate) async fn read_for_call(&self, key: String) -> Result<Option<Bytes>> {
+        Ok(self.get(key).await?.map(|found| found.value))
+    }
+
     /// The keys of a range. Only the records of publications and the log of changes keep their values.
     pub(crate) async fn records(&self, request: pb::RangeRequest) -> Result<Vec<KeyValueView>> {
         let prefixes = ["config-meta", KEY_ROOT].map(|root| self.prefix(root));
@@ -251,7 +256,7 @@ impl Store {
         Ok(instances.iter().map(outline).collect())
     }
 
-    pub(super) async fn stored_instances(&self, service: &str) -> Result<Arc<[Arc<Instance>]>> {
+    pub(crate) async fn stored_instances(&self, service: &str) -> Result<Arc<[Arc<Instance>]>> {
         let service = ServiceName::lenient(service).map_err(invalid)?;
         if namespace::open().is_some() {
             let read = self.read_open_registry(|registry| {

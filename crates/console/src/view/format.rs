@@ -12,7 +12,8 @@ fn number(value: f64) -> String {
     }
 }
 
-pub(crate) fn millis(value: f64) -> String {
+/// A duration.
+pub fn millis(value: f64) -> String {
     match value < 1000.0 {
         true => format!("{} ms", number(value)),
         false => seconds(value / 1000.0),
@@ -50,12 +51,13 @@ pub(crate) fn bytes(value: f64) -> String {
 }
 
 /// The script replaces the text with the browser's local time.
-pub(crate) fn time(ms: i64) -> Markup {
+pub fn time(ms: i64) -> Markup {
     let time = DateTime::from_timestamp_millis(ms).unwrap_or_default();
     html! { time datetime=(time.to_rfc3339()) { (time.format("%F %T UTC")) } }
 }
 
-pub(crate) fn shorten(text: &str, chars_max: usize) -> String {
+/// A text with at most this many characters.
+pub fn shorten(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),

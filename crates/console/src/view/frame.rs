@@ -12,7 +12,10 @@ pub(crate) struct Frame<'a> {
     pub(crate) user: Option<&'a User>,
     pub(crate) theme: &'a str,
     pub(crate) has_quorum: bool,
-    pub(crate) has_orders: bool,
+    /// The link and the title of each section that services have added.
+    pub(crate) added: Vec<(&'static str, &'static str)>,
+    /// What their searches find.
+    pub(crate) search_subjects: Vec<&'static str>,
     pub(crate) search: String,
 }
 
@@ -64,19 +67,16 @@ impl Frame<'_> {
             ("routes", t("Routes", "路由")),
             ("keys", t("Keys and configuration", "键与配置")),
             ("traces", t("Traces", "链路")),
-            ("orders", t("Orders and queue", "订单与队列")),
-            ("alerts", t("Alerts", "告警")),
-            ("api", "API"),
         ];
+        let last = [("alerts", t("Alerts", "告警")), ("api", "API")];
+        let sections = sections.iter().chain(&self.added).chain(&last).copied();
 
-        let sections = sections
-            .into_iter()
-            .filter(|(link, _)| *link != "orders" || self.has_orders);
-
-        let search = match self.has_orders {
-            true => t("Key, service, order or trace", "键、服务、订单或链路"),
-            false => t("Key, service or trace", "键、服务或链路"),
-        };
+        let subjects = [
+            &[t("Key", "键"), t("service", "服务")],
+            &self.search_subjects[..],
+        ]
+        .concat();
+        let search = subjects.join(t(", ", "、")) + t(" or trace", "或链路");
         html! {
             header {
                 a.brand href="./" { img src="icon.svg" alt="" width="24" height="24"; "Catena" }

@@ -11,11 +11,13 @@ pub(crate) mod time_range;
 mod widgets;
 
 pub(crate) use diff::diff;
-pub(crate) use format::{bytes, micros, millis, percent, rate, seconds, shorten, time};
+pub(crate) use format::{bytes, micros, percent, rate, seconds};
+pub use format::{millis, shorten, time};
 pub(crate) use frame::Frame;
 pub(crate) use graph::graph;
-pub(crate) use page::Page;
+pub use page::Page;
+pub use widgets::{Action, Tone, badge, buttons, card, field, problem, select, table, try_card};
 pub(crate) use widgets::{
-    Paging, Tone, action, action_title, badge, card, field, figure_cells, figure_titles, hidden,
-    is_failing, notice, problem, select, table, try_card, values_notice,
+    Paging, action, action_title, figure_cells, figure_titles, hidden, is_failing, notice,
+    values_notice,
 };

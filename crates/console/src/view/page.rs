@@ -6,7 +6,8 @@ use maud::Markup;
 use super::problem;
 use crate::language::t;
 
-pub(crate) struct Page {
+/// The content that the frame of the console surrounds.
+pub struct Page {
     pub(crate) title: String,
     pub(crate) content: Markup,
     pub(crate) status: u16,
@@ -15,7 +16,8 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    pub(crate) fn new(title: &str, content: Markup) -> Self {
+    /// A page that is read again every few seconds.
+    pub fn new(title: &str, content: Markup) -> Self {
         Self {
             title: title.to_owned(),
             content,

@@ -14,15 +14,21 @@ use crate::{
     user::{User, VALUES_SCOPE},
 };
 
+/// The colour of a badge.
 #[derive(Clone, Copy)]
-pub(crate) enum Tone {
+pub enum Tone {
+    /// All is well.
     Good,
+    /// It deserves a look.
     Warning,
+    /// It needs action.
     Bad,
+    /// Neither good nor bad.
     Plain,
 }
 
-pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
+/// A short state.
+pub fn badge(tone: Tone, text: &str) -> Markup {
     let class = match tone {
         Tone::Good => "badge good",
         Tone::Warning => "badge warning",
@@ -45,7 +51,8 @@ pub(crate) fn values_notice() -> Markup {
     html! { p.muted { (text) code { (VALUES_SCOPE) } } }
 }
 
-pub(crate) fn problem(error: &Error) -> Markup {
+/// An error.
+pub fn problem(error: &Error) -> Markup {
     html! {
         p.problem data-line=[error.metadata().get("line")] {
             (hide(error.message()))
@@ -54,21 +61,18 @@ pub(crate) fn problem(error: &Error) -> Markup {
     }
 }
 
-pub(crate) fn card(title: &str, content: &Markup) -> Markup {
+/// A box with a title.
+pub fn card(title: &str, content: &Markup) -> Markup {
     html! { section.card { h2 { (title) } (content) } }
 }
 
 /// A card that shows the error if its part has failed.
-pub(crate) fn try_card<T>(
-    title: &str,
-    data: &Result<T>,
-    show: impl FnOnce(&T) -> Markup,
-) -> Markup {
+pub fn try_card<T>(title: &str, data: &Result<T>, show: impl FnOnce(&T) -> Markup) -> Markup {
     card(title, &data.as_ref().map_or_else(problem, show))
 }
 
 /// A title that begins with `#` belongs to a column of numbers.
-pub(crate) fn table(titles: &[&str], rows: &Markup) -> Markup {
+pub fn table(titles: &[&str], rows: &Markup) -> Markup {
     html! {
         @if rows.0.is_empty() {
             p.muted { (t("None.", "无。")) }
@@ -135,12 +139,6 @@ pub(crate) fn action_title(action: &str) -> &str {
         "add-limit" => t("Add limit", "添加限流"),
         "share" => t("Set share", "设置比例"),
         "take-back" => t("Take back", "撤回流量"),
-        "retry" => t("Retry", "重试"),
-        "confirm" => t("Resolve as confirmed", "处理为已确认"),
-        "cancel" => t("Resolve as cancelled", "处理为已取消"),
-        "replay" => t("Replay", "重放"),
-        "discard" => t("Discard", "丢弃"),
-        "reconcile" => t("Reconcile", "对账"),
         "silence" => t("Silence", "静默"),
         "unsilence" => t("End silence", "结束静默"),
         "request" => t("Send", "发送"),
@@ -150,22 +148,51 @@ pub(crate) fn action_title(action: &str) -> &str {
 
 /// Buttons that open the previews of changes. Users who may only read get none.
 pub(crate) fn action(user: &User, actions: &[&str], fields: &[(&str, &str)]) -> Markup {
+    let titled = actions.iter().map(|name| (*name, action_title(name)));
+    form_of_buttons(user, &titled.collect::<Vec<_>>(), fields)
+}
+
+/// A change that a section offers.
+#[derive(Clone, Copy, Debug)]
+pub struct Action {
+    /// Its name in requests, in the log of changes and in the audit log.
+    pub name: &'static str,
+    /// Its title in English.
+    pub english: &'static str,
+    /// Its title in Chinese.
+    pub chinese: &'static str,
+}
+
+impl Action {
+    pub(crate) fn title(&self) -> &'static str {
+        t(self.english, self.chinese)
+    }
+}
+
+/// Buttons that open the previews of changes, if the user may make changes.
+pub fn buttons(user: &User, actions: &[Action], fields: &[(&str, &str)]) -> Markup {
+    let titled = actions.iter().map(|action| (action.name, action.title()));
+    form_of_buttons(user, &titled.collect::<Vec<_>>(), fields)
+}
+
+fn form_of_buttons(user: &User, actions: &[(&str, &str)], fields: &[(&str, &str)]) -> Markup {
     html! {
         @if user.may_change {
             form.inline method="post" action="preview" {
                 (hidden(fields))
-                @for action in actions { button name="action" value=(action) { (action_title(action)) } }
+                @for (name, title) in actions { button name="action" value=(name) { (title) } }
             }
         }
     }
 }
 
-pub(crate) fn field(label: &str, name: &str, value: &str, example: &str) -> Markup {
+/// A text field with its label.
+pub fn field(label: &str, name: &str, value: &str, example: &str) -> Markup {
     html! { label { (label) input name=(name) value=(value) placeholder=(example) autocomplete="off"; } }
 }
 
 /// `options` has values and their texts.
-pub(crate) fn select(label: &str, name: &str, chosen: &str, options: &[(&str, &str)]) -> Markup {
+pub fn select(label: &str, name: &str, chosen: &str, options: &[(&str, &str)]) -> Markup {
     html! {
         label {
             (label)

@@ -9,7 +9,6 @@ use catena_app::module::{
     global_store::{Writer, problems_prefix},
 };
 use catena_client::request::prefix_end;
-use catena_key_roots::ROOTS;
 use catena_regions::REGION;
 use catena_registry::{Layout, ServiceName, config::SHARED};
 use catena_scaler::SCALER;
@@ -169,7 +168,7 @@ impl Service {
             .into_iter()
             .chain(self.is_gateway.then_some(GATEWAY));
         for module in owners.filter_map(|name| self.built_in(name)) {
-            let roots = ROOTS.iter();
+            let roots = catena_key_roots::all();
             let own = roots.filter(|root| root.writers.contains(&module.name()));
             prefixes.extend(own.map(|root| root.prefix_in(&self.namespace)));
         }

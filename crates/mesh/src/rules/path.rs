@@ -121,7 +121,7 @@ impl PathRegex {
 
 fn segments(pattern: &str) -> Result<Vec<Segment>, &'static str> {
     if !pattern.starts_with('/') {
-        return Err("expected a path that begins with /, such as /orders/{id}");
+        return Err("expected a path that begins with /, such as /items/{id}");
     }
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err("expected at most 256 characters");

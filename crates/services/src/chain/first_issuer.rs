@@ -14,7 +14,7 @@ use catena_client::{
 use catena_middleware::{Error, Reason, Result, reasons};
 use parking_lot::Mutex;
 
-use super::KEY_ROOT;
+use super::key::KEY_ROOT;
 
 static FIRST_ISSUER_CHANGED: Reason = Reason::new(
     409,

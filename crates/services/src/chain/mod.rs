@@ -19,7 +19,8 @@ mod setup;
 pub(crate) use callers::Callers;
 pub(crate) use calls::{CALLS_MAX, Calls, Finished, Outcome, send, stored_trace};
 
-pub use key::{KEY_ROOT, chain_key, queue_location};
+pub use key::queue_location;
+pub(crate) use key::{chain_key, key_location};
 pub(crate) use ledger::{Audit, COMPLETE_SINCE, ENTRIES_MAX, EntryState, Ledger};
 pub use queue_commands::{Action as QueueAction, Selection};
 pub(crate) use requests::{

@@ -5,6 +5,7 @@ use catena_app::{
     ConnectionLimits, RunningService, Service, StartError,
     module::{Context, Examples, Module, PortFlag, rest::Routes},
 };
+use catena_key_roots::Root;
 
 use super::{ChatMetrics, ChatOptions, ChatService, rest};
 
@@ -23,6 +24,10 @@ impl Module for ChatModule {
 
     fn routes(&self) -> Option<&'static Routes> {
         Some(&rest::ROUTES)
+    }
+
+    fn key_roots(&self) -> &'static [Root] {
+        &crate::key_roots::CHAT
     }
 
     fn serves(&self) -> &'static str {

@@ -20,6 +20,7 @@ mod api;
 mod book;
 mod commands;
 mod comparison;
+mod console;
 mod ctl;
 mod intake;
 mod ledgers;

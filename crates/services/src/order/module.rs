@@ -12,12 +12,14 @@ use catena_api::{
 use catena_app::{
     App, Problem, RunningService, StartError,
     module::{
-        Context, DatabaseFile, Examples, Key, Module, TypedKey, clap, database_key, parse,
+        Context, DatabaseFile, Examples, Key, Module, Parts, TypedKey, clap, database_key, parse,
         shards_key,
     },
 };
 use catena_client::request;
+use catena_console::section::Section;
 use catena_data::{Cache, Redis, RedisUrl, sqlite_file};
+use catena_key_roots::Root;
 use catena_queue::{Queue, Schedule};
 use catena_telemetry::metrics::prometheus::IntGaugeVec;
 
@@ -94,6 +96,14 @@ impl Module for OrderModule {
 
     fn title(&self) -> &'static str {
         "Order service"
+    }
+
+    fn key_roots(&self) -> &'static [Root] {
+        &crate::key_roots::ORDER_CHAIN
+    }
+
+    fn add_parts(&self, app: &App, parts: &mut Parts) {
+        parts.add::<dyn Section>(Arc::new(super::console::OrderSection::new(app)));
     }
 
     fn serves(&self) -> &'static str {

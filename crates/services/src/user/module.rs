@@ -5,10 +5,11 @@ use std::{path::Path, time::Duration};
 use catena_app::{
     ConnectionLimits, Outbound, RunningService, StartError,
     module::{
-        Context, DatabaseFile, Examples, Key, Module, ModuleSettings, Placement, PortFlag,
-        RootKeys, TypedKey, parse, rest::Routes,
+        CompleteRecovery, Context, DatabaseFile, Examples, Key, Module, ModuleSettings, Placement,
+        PortFlag, TypedKey, parse, rest::Routes,
     },
 };
+use catena_key_roots::Root;
 use catena_middleware::{Limits, admit::body::BodyLimits};
 use catena_util::error_chain;
 
@@ -67,6 +68,10 @@ impl Module for UserModule {
 
     fn routes(&self) -> Option<&'static Routes> {
         Some(&rest::ROUTES)
+    }
+
+    fn key_roots(&self) -> &'static [Root] {
+        &crate::key_roots::USERS
     }
 
     fn serves(&self) -> &'static str {
@@ -132,7 +137,7 @@ impl Module for UserModule {
         vec![FILE.setting_in(dir), ("ids", "counted".to_owned())]
     }
 
-    fn complete_recovery(&self) -> Option<fn(&mut RootKeys) -> Result<(), String>> {
+    fn complete_recovery(&self) -> Option<CompleteRecovery> {
         Some(recovery::rebuild_addresses)
     }
 

@@ -172,6 +172,7 @@ async fn newest_in_bucket(site: &Site) -> Result<String> {
 
 /// The values of all shared secrets that exist.
 fn read_shared_secrets(site: &Site) -> Result<Vec<String>> {
+    let _declared = catena::key_roots();
     let keys = catena_key_roots::shared_secrets("default").join(" ");
     let command = format!("for key in {keys}; do catena etcdctl get $key --print-value-only; done");
     let values = site.succeeds(&command)?;

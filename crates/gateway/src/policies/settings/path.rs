@@ -175,7 +175,7 @@ impl<'de> Deserialize<'de> for PathPolicy {
         let fields: Fields = table(from, "a table with a `path`, and settings such as `limits`")?;
         let pattern = PathPattern::parse(&normalize(&fields.path));
         let Some(pattern) = pattern.filter(|_| fields.path.starts_with('/')) else {
-            return Err(invalid("a path such as /users/{id} or /files/{*rest}"));
+            return Err(invalid("a path such as /items/{id} or /files/{*rest}"));
         };
 
         let pool = fields.pool().map_err(invalid::<D::Error>)?;

@@ -6,28 +6,31 @@ use maud::{Markup, html};
 
 use crate::{errors::failure, language::t, view::notice};
 
-pub(super) struct Plan<'a> {
+/// A change that is ready to be shown or made.
+pub struct Plan<'a> {
     /// What is changed, for the preview and the log.
-    pub(super) object: String,
-    pub(super) preview: Markup,
+    pub object: String,
+    /// What the user confirms.
+    pub preview: Markup,
     /// A text that changes whenever the object does. It must not depend on a secret.
-    pub(super) state: String,
+    pub state: String,
     /// Makes the change.
-    pub(super) run: BoxFuture<'a, Result<Outcome>>,
+    pub run: BoxFuture<'a, Result<Outcome>>,
 }
 
 impl Plan<'_> {
     /// Puts a warning before the preview.
-    pub(super) fn warn(&mut self, text: &str) {
+    pub(crate) fn warn(&mut self, text: &str) {
         self.preview = html! { (notice(text)) (self.preview) };
     }
 }
 
-pub(super) struct Outcome {
+/// The result of a change.
+pub struct Outcome {
     /// For the log.
-    pub(super) summary: String,
+    pub summary: String,
     /// What the page shows instead of the summary.
-    pub(super) details: Option<Markup>,
+    pub details: Option<Markup>,
 }
 
 impl From<String> for Outcome {
@@ -37,7 +40,7 @@ impl From<String> for Outcome {
     }
 }
 
-pub(super) fn changed() -> Error {
+pub(crate) fn changed() -> Error {
     let text = t(
         "this has changed in the meantime, so nothing was done; look at it again",
         "对象已被修改，操作未执行；请重新查看",

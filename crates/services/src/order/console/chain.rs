@@ -10,71 +10,65 @@ use catena_api::order::{
 use catena_app::{
     App, balanced_transport,
     data::sqlite_file,
-    module::{Module, SharedKey, parse::without_password},
+    module::{Module, parse::without_password},
 };
+use catena_console::section::{Console, TIME_LIMIT, not_found, t, unavailable};
 use catena_middleware::{Outbound, Result, Transport};
 use catena_queue::{Options, Queue, dead_letters, namespace};
 use tokio::sync::Mutex;
 use tonic::Request;
 
-use super::store::Store;
 use crate::{
-    errors::{not_found, unavailable},
-    language::t,
-    timeouts::TIME_LIMIT,
+    OrderModule,
+    chain::{chain_key, key_location, queue_location},
 };
 
-/// The service that the pages for orders and the queue show.
-#[derive(Clone, Copy)]
-pub struct OrderService {
-    /// The built-in service, which serves the gRPC service `OrderOperations`.
-    pub module: &'static dyn Module,
-    /// The first part of its keys in the store.
-    pub key_root: &'static str,
-    /// The secret that its operations require.
-    pub shared_key: fn(&App) -> SharedKey,
-    /// The key with the URL of its queue in a namespace.
-    pub queue_location: fn(&str) -> String,
-}
-
-pub(crate) struct Chain {
+/// What a console keeps open between its requests.
+pub(super) struct Connections {
     app: App,
-    store: Arc<Store>,
-    service: OrderService,
     orders: OnceLock<Result<Transport, String>>,
     /// The open queue, with its URL.
     queue: Mutex<Option<(String, Arc<dyn Queue>)>>,
 }
 
-/// A consumer group of a topic.
-pub(crate) struct Group {
-    pub(crate) topic: String,
-    pub(crate) name: String,
-    pub(crate) lag: i64,
-    pub(crate) dead: i64,
-}
-
-impl Chain {
-    pub(crate) fn new(app: &App, store: Arc<Store>, service: OrderService) -> Self {
+impl Connections {
+    pub(super) fn new(app: &App) -> Self {
         Self {
             app: app.clone(),
-            store,
-            service,
             orders: OnceLock::new(),
             queue: Mutex::default(),
         }
     }
 
-    /// Whether the system has the order chain.
-    pub(crate) async fn is_in_use(&self) -> bool {
-        self.store.is_in_use(self.service.module).await
+    pub(super) async fn close(&self) {
+        let open = self.queue.lock().await.take();
+        if let Some((_, queue)) = open {
+            queue.close().await;
+        }
     }
+}
 
+#[derive(Clone, Copy)]
+pub(super) struct Chain<'a> {
+    pub(super) console: &'a Console,
+    pub(super) connections: &'a Connections,
+}
+
+/// A consumer group of a topic.
+pub(super) struct Group {
+    pub(super) topic: String,
+    pub(super) name: String,
+    pub(super) lag: i64,
+    pub(super) dead: i64,
+}
+
+impl Chain<'_> {
     fn client(&self) -> Result<OrderOperationsClient<Transport>> {
-        let transport = self.orders.get_or_init(|| {
+        let transport = self.connections.orders.get_or_init(|| {
             let channel = self
+                .connections
                 .app
-                .channel(self.service.module.registered_name())
+                .channel(OrderModule.registered_name())
                 .map_err(|error| error.to_string())?;
             Ok(balanced_transport(channel, &Outbound::new(TIME_LIMIT)))
         });
@@ -83,27 +77,24 @@ impl Chain {
         ))
     }
 
-    pub(crate) async fn close(&self) {
-        let open = self.queue.lock().await.take();
-        if let Some((_, queue)) = open {
-            queue.close().await;
-        }
-    }
-
     /// A call with the key of the chain. An existing key is read without a quorum.
     async fn order_request<T>(&self, message: T) -> Result<Request<T>> {
-        let name = self.service.module.registered_name();
-        if self.store.stored_instances(name).await?.is_empty() {
+        let name = OrderModule.registered_name();
+        if !self.console.has_instances(name).await? {
             return Err(unavailable(t(
                 "no order service is running",
                 "订单服务未运行",
             )));
         }
 
-        let location = self.store.prefix(self.service.key_root) + "key";
-        let key = match self.store.get(location).await? {
-            Some(stored) => stored.value,
-            None => (self.service.shared_key)(&self.app).value().await?,
+        let app = &self.connections.app;
+        let key = match self
+            .console
+            .read_for_call(key_location(app.namespace()))
+            .await?
+        {
+            Some(stored) => stored,
+            None => chain_key(app).value().await?,
         };
 
         let mut request = Request::new(message);
@@ -112,12 +103,12 @@ impl Chain {
         Ok(request)
     }
 
-    pub(crate) async fn orders(&self, find: FindOrdersRequest) -> Result<ListOrdersResponse> {
+    pub(super) async fn orders(&self, find: FindOrdersRequest) -> Result<ListOrdersResponse> {
         let request = self.order_request(find).await?;
         Ok(self.client()?.find(request).await?.into_inner())
     }
 
-    pub(crate) async fn order(&self, id: &str) -> Result<Order> {
+    pub(super) async fn order(&self, id: &str) -> Result<Order> {
         let find = FindOrdersRequest {
             id: id.to_owned(),
             ..FindOrdersRequest::default()
@@ -129,7 +120,7 @@ impl Chain {
     }
 
     /// Repeats the current step of an order, or ends it in a state.
-    pub(crate) async fn repair(&self, id: String, state: State) -> Result<Order> {
+    pub(super) async fn repair(&self, id: String, state: State) -> Result<Order> {
         let resolve_as = state.into();
         let request = self
             .order_request(RepairOrderRequest { id, resolve_as })
@@ -137,21 +128,21 @@ impl Chain {
         Ok(self.client()?.repair(request).await?.into_inner())
     }
 
-    pub(crate) async fn reconcile(&self, dry_run: bool) -> Result<Reconciliation> {
+    pub(super) async fn reconcile(&self, dry_run: bool) -> Result<Reconciliation> {
         let request = self.order_request(ReconcileRequest { dry_run }).await?;
         Ok(self.client()?.reconcile(request).await?.into_inner())
     }
 
-    pub(crate) async fn reconciliations(&self) -> Result<Vec<Run>> {
+    pub(super) async fn reconciliations(&self) -> Result<Vec<Run>> {
         let request = self.order_request(ListReconciliationsRequest {}).await?;
         let response = self.client()?.list_reconciliations(request).await?;
         Ok(response.into_inner().runs)
     }
 
     /// The queue of the order service.
-    pub(crate) async fn queue(&self) -> Result<Arc<dyn Queue>> {
+    pub(super) async fn queue(&self) -> Result<Arc<dyn Queue>> {
         let url = self.queue_url().await?;
-        let mut open = self.queue.lock().await;
+        let mut open = self.connections.queue.lock().await;
         if let Some((_, queue)) = open.as_ref().filter(|(known, _)| *known == url) {
             return Ok(queue.clone());
         }
@@ -169,22 +160,23 @@ impl Chain {
         let queue = catena_queue::connect(&url, &options)
             .await
             .map_err(unavailable)?;
-        let queue = namespace::for_operator(queue, self.app.namespace());
+        let queue = namespace::for_operator(queue, self.connections.app.namespace());
         *open = Some((url, queue.clone()));
         Ok(queue)
     }
 
     /// The order service announces the URL without its password. `--queue-url` has the password.
     async fn queue_url(&self) -> Result<String> {
-        let location = (self.service.queue_location)(self.app.namespace());
-        let announced = self.store.get(location).await?;
+        let location = queue_location(self.connections.app.namespace());
+        let announced = self.console.read_for_call(location).await?;
         let missing = || unavailable(t("no order service has run yet", "订单服务尚未运行过"));
-        let url = String::from_utf8_lossy(&announced.ok_or_else(missing)?.value).into_owned();
+        let url = String::from_utf8_lossy(&announced.ok_or_else(missing)?).into_owned();
         if !url.contains("***") {
             return Ok(url);
         }
 
         let own = self
+            .connections
             .app
             .queue_url()
             .ok()
@@ -196,7 +188,7 @@ impl Chain {
         own.map(str::to_owned).ok_or_else(|| unavailable(text))
     }
 
-    pub(crate) async fn groups(&self) -> Result<Vec<Group>> {
+    pub(super) async fn groups(&self) -> Result<Vec<Group>> {
         let (queue, mut groups) = (self.queue().await?, Vec::new());
         let mut names = queue.topic_names().await?;
         names.retain(|name| !dead_letters::is_dead_letter_topic(name));

@@ -2,25 +2,18 @@
 
 use catena_api::order::{Change, FindOrdersRequest, Order, State, reconciliations::Run};
 use catena_app::data::{Ids, now_ms};
-use catena_collector::traces::Search;
+use catena_console::section::{
+    Action, Page, Params, Tone, User, badge, buttons, card, field, hide, link, link_to, millis,
+    part, problem, select, shorten, t, table, time, traces_with, try_card,
+};
 use catena_middleware::Result;
 use catena_queue::{Delivery, dead_letters};
 use catena_util::task::try_join_all;
 use maud::{Markup, html};
 
-use super::traces::summaries;
-use crate::{
-    console::Console,
-    language::t,
-    params::{Params, link, link_to},
-    secrets::hide,
-    sources::chain::Group,
-    timeouts::part,
-    user::User,
-    view::{
-        Page, Tone, action, badge, card, field, millis, problem, select, shorten, table, time,
-        try_card,
-    },
+use super::{
+    chain::{Chain, Group},
+    changes::{CANCEL, CONFIRM, DISCARD, RECONCILE, REPLAY, RETRY},
 };
 
 const OPEN_STATES: [State; 5] = [
@@ -43,7 +36,7 @@ const EXAMINED_ORDERS: i32 = 100;
 const FINDINGS_MAX: usize = 10;
 const PAYLOAD_CHARS_MAX: usize = 300;
 
-pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Result<Page> {
+pub(super) async fn list(chain: Chain<'_>, user: &User, params: &Params) -> Result<Page> {
     let chosen = State::from_str_name(&params.text("state").to_uppercase()).unwrap_or_default();
     let find = FindOrdersRequest {
         user: params.text("user"),
@@ -54,10 +47,10 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
     };
 
     let (found, stuck, groups, runs) = tokio::join!(
-        part(console.chain.orders(find)),
-        part(stuck(console)),
-        part(console.chain.groups()),
-        part(console.chain.reconciliations()),
+        part(chain.orders(find)),
+        part(stuck(chain)),
+        part(chain.groups()),
+        part(chain.reconciliations()),
     );
 
     let states = OPEN_STATES
@@ -83,7 +76,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
             div {
                 (try_card(t("Queue", "队列"), &groups, |groups| groups_table(groups)))
                 (try_card(t("Stuck orders", "卡住的订单"), &stuck, |stuck| orders_table(stuck)))
-                (try_card(t("Reconciliations", "对账"), &runs, |runs| html! { (runs_table(runs)) (action(user, &["reconcile"], &[])) }))
+                (try_card(t("Reconciliations", "对账"), &runs, |runs| html! { (runs_table(runs)) (buttons(user, &[RECONCILE], &[])) }))
             }
         }
     };
@@ -112,7 +105,7 @@ fn runs_table(runs: &[Run]) -> Markup {
     table(&titles, &rows)
 }
 
-async fn stuck(console: &Console) -> Result<Vec<Order>> {
+async fn stuck(chain: Chain<'_>) -> Result<Vec<Order>> {
     let find = |state: State| FindOrdersRequest {
         state: state.into(),
         limit: Some(EXAMINED_ORDERS),
@@ -124,7 +117,7 @@ async fn stuck(console: &Console) -> Result<Vec<Order>> {
         ..FindOrdersRequest::default()
     };
 
-    let pages = try_join_all(OPEN_STATES.map(|state| console.chain.orders(find(state)))).await?;
+    let pages = try_join_all(OPEN_STATES.map(|state| chain.orders(find(state)))).await?;
     let is_old = |change: &Change| now_ms() - time_ms(change) > STUCK_AFTER_MS;
     let is_stuck =
         |order: &Order| order.state() == State::Manual || order.history.last().is_some_and(is_old);
@@ -221,7 +214,7 @@ fn groups_table(groups: &[Group]) -> Markup {
     )
 }
 
-pub(crate) fn timeline(order: &Order) -> Markup {
+pub(super) fn timeline(order: &Order) -> Markup {
     let start = order.history.first().map_or(0, time_ms);
     html! {
         ol.timeline {
@@ -233,21 +226,17 @@ pub(crate) fn timeline(order: &Order) -> Markup {
     }
 }
 
-pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Result<Page> {
+pub(super) async fn one(chain: Chain<'_>, user: &User, params: &Params) -> Result<Page> {
     let id = params.text("id");
-    let search = Search {
-        attributes: vec![("messaging.message.key".to_owned(), id.clone())],
-        ..Search::default()
-    };
     let (order, traces) = tokio::join!(
-        part(console.chain.order(&id)),
-        part(console.collector.search_traces(&search))
+        part(chain.order(&id)),
+        part(traces_with(chain.console, "messaging.message.key", &id))
     );
 
     let order = order?;
-    let actions: &[&str] = match order.state() {
-        State::Manual => &["retry", "confirm", "cancel"],
-        state if OPEN_STATES.contains(&state) => &["retry"],
+    let actions: &[Action] = match order.state() {
+        State::Manual => &[RETRY, CONFIRM, CANCEL],
+        state if OPEN_STATES.contains(&state) => &[RETRY],
         _ => &[],
     };
 
@@ -256,22 +245,21 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     };
     let content = html! {
         div.columns {
-            (card(t("Timeline", "时间线"), &html! { (timeline(&order)) (action(user, actions, &[("id", &id)])) }))
+            (card(t("Timeline", "时间线"), &html! { (timeline(&order)) (buttons(user, actions, &[("id", &id)])) }))
             (card(&format!("{} · {}", order.user, money(order.total_cents)), &table(&["SKU", t("#Quantity", "#数量"), t("#Price", "#单价")], &items)))
         }
-        (try_card(t("Traces", "链路"), &traces, |traces| summaries(traces)))
+        (try_card(t("Traces", "链路"), &traces, Markup::clone))
     };
     Ok(Page::new(&format!("{} {id}", t("Order", "订单")), content))
 }
 
-pub(super) async fn dead(console: &Console, user: &User, params: &Params) -> Result<Page> {
+pub(super) async fn dead(chain: Chain<'_>, user: &User, params: &Params) -> Result<Page> {
     let (topic, group) = (params.text("topic"), params.text("group"));
     let found =
-        part(async { dead_letters::list(&*console.chain.queue().await?, &topic, &group).await })
-            .await?;
+        part(async { dead_letters::list(&*chain.queue().await?, &topic, &group).await }).await?;
     let content = html! {
         section.card {
-            @if !found.is_empty() { (action(user, &["replay", "discard"], &[("topic", &topic), ("group", &group)])) }
+            @if !found.is_empty() { (buttons(user, &[REPLAY, DISCARD], &[("topic", &topic), ("group", &group)])) }
             (letters(&found, user))
         }
     };
@@ -281,7 +269,7 @@ pub(super) async fn dead(console: &Console, user: &User, params: &Params) -> Res
     ))
 }
 
-pub(crate) fn letters(letters: &[Delivery], user: &User) -> Markup {
+pub(super) fn letters(letters: &[Delivery], user: &User) -> Markup {
     let rows = html! {
         @for Delivery { message, .. } in letters {
             tr {

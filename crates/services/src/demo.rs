@@ -4,7 +4,9 @@ use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail};
 use axum::http::{Method, Request, Uri, header};
+use catena_app::module::clap;
 use catena_middleware::web_client::{WebClient, WebOptions};
+use catena_terminal::print;
 use catena_tls::Trust;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
@@ -28,7 +30,7 @@ const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Flags of `catena demo`.
 #[derive(clap::Args, Clone, Debug)]
-pub(crate) struct Options {
+pub struct Options {
     /// URL of a gateway
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080")]
     gateway: String,
@@ -62,8 +64,9 @@ struct Demo<'a> {
     run: i64,
 }
 
+/// Places the orders, and prints their states until all have ended.
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(options: &Options) -> Result<ExitCode> {
+pub async fn run(options: &Options) -> Result<ExitCode> {
     let url = options
         .gateway
         .parse::<Uri>()
@@ -94,7 +97,7 @@ pub(crate) async fn run(options: &Options) -> Result<ExitCode> {
     }
 
     demo.stock_up().await?;
-    crate::print(&format!(
+    print(&format!(
         "{:<19}  {:<9}  {:<9}  PROGRESS",
         "ORDER", "USER", "PRODUCT"
     ));
@@ -113,7 +116,7 @@ pub(crate) async fn run(options: &Options) -> Result<ExitCode> {
         .iter()
         .map(|(result, count)| format!("{count} {result}"))
         .collect();
-    crate::print(&format!("\n{}", counts.join(", ")));
+    print(&format!("\n{}", counts.join(", ")));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -206,7 +209,7 @@ impl Demo<'_> {
         let reason = reason
             .map(|reason| format!(" ({reason})"))
             .unwrap_or_default();
-        crate::print(&format!(
+        print(&format!(
             "{id:<19}  {user:<9}  {sku:<9}  {}{reason}",
             states.join(" > ")
         ));
