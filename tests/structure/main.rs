@@ -12,6 +12,7 @@ mod key_roots;
 mod manifests;
 mod reliability;
 mod shared_build;
+mod shop;
 mod sources;
 
 use framework::root;

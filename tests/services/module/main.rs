@@ -8,7 +8,10 @@ mod notes;
 use std::{env, fs, process::ExitCode, time::Duration};
 
 use anyhow::{Result, ensure};
-use framework::{Suite, Tool, free_port, free_port_range, http_get, http_request, wait_until};
+use framework::{
+    RunningTool, Suite, Tool, free_port, free_port_range, http_get, http_request,
+    http_request_with, wait_until,
+};
 use tokio::runtime::Runtime;
 
 /// The variable that makes this executable the program.
@@ -33,13 +36,26 @@ fn main() -> ExitCode {
     suite.add("rule_for_a_route_applies_to_its_method".to_owned(), || {
         Runtime::new()?.block_on(access_rule())
     });
+    suite.add("declarations_have_their_effects".to_owned(), || {
+        Runtime::new()?.block_on(declarations())
+    });
+    suite.add(
+        "service_that_is_turned_off_appears_nowhere".to_owned(),
+        || Runtime::new()?.block_on(turned_off()),
+    );
+    suite.add("route_has_its_default_access".to_owned(), || {
+        Runtime::new()?.block_on(default_access())
+    });
     suite.run()
 }
 
 /// The program, with the address of its store.
 fn catena(port: u16) -> Result<Tool> {
     let program = Tool::new(env::current_exe()?).env(IS_PROGRAM, "1");
-    Ok(program.env("CATENA_ENDPOINTS", &format!("http://127.0.0.1:{port}")))
+    let endpoint = format!("http://127.0.0.1:{port}");
+    Ok(program
+        .env("CATENA_ENDPOINTS", &endpoint)
+        .env("ETCDCTL_ENDPOINTS", &endpoint))
 }
 
 fn words(line: &str) -> Vec<&str> {
@@ -93,6 +109,142 @@ async fn dev() -> Result<()> {
     }
     let (code, printed) = dev.interrupt().await?;
     ensure!(code == 0, "{printed}");
+    Ok(())
+}
+
+/// `catena dev`, and the addresses of its gateway and its console.
+struct Dev {
+    catena: Tool,
+    _process: RunningTool,
+    gateway: String,
+    console: String,
+}
+
+impl Dev {
+    async fn start(flags: &str) -> Result<Self> {
+        let [store, peer, gateway, console] = [(); 4].map(|()| free_port());
+        let catena = catena(store)?;
+        let line = format!(
+            "dev --client-port={store} --peer-port={peer} --http-port={gateway} --console-port={console} \
+             --grpc-port=0 {flags}"
+        );
+        let process = catena.spawn(&words(&line))?;
+        process.wait_for_output("Try:").await?;
+        Ok(Self {
+            catena,
+            _process: process,
+            gateway: format!("127.0.0.1:{gateway}"),
+            console: format!("127.0.0.1:{console}"),
+        })
+    }
+
+    fn run(&self, line: &str) -> Result<String> {
+        self.catena.run(&words(line))?.ok()
+    }
+}
+
+async fn wait_for_text(address: &str, path: &str, expected: &str) -> Result<()> {
+    wait_until(expected, STEP_TIMEOUT, async || {
+        http_get(address, path)
+            .await
+            .ok()?
+            .body
+            .contains(expected)
+            .then_some(())
+    })
+    .await
+}
+
+async fn declarations() -> Result<()> {
+    let dev = Dev::start("--gateway-built-in=notes").await?;
+    dev.run("etcdctl put /notes/v1/default/tea a")?;
+    dev.run("etcdctl put /notes/v1/default/cake b")?;
+
+    wait_for_text(&dev.gateway, "/pins", r#""data":2"#).await?;
+    wait_for_text(&dev.gateway, "/openapi.json", "count the pinned notes").await?;
+    ensure!(dev.run("routes")?.contains("/pins/exact"));
+
+    wait_for_text(
+        &dev.console,
+        "/console/",
+        r#"<a href="pins">Pinned notes</a>"#,
+    )
+    .await?;
+    wait_for_text(&dev.console, "/console/pins", "2 notes are pinned").await?;
+
+    let status = dev.catena.run(&["status"])?;
+    ensure!(format!("{status:?}").contains("unpin a note"), "{status:?}");
+
+    // The console's editor writes no key of a root.
+    let change = r#"{"action":"put-key","key":"/notes/v1/default/tea","value":"b"}"#;
+    let json = [("content-type", "application/json")];
+    let preview =
+        http_request_with(&dev.console, "POST", "/console/preview", &json, change).await?;
+    ensure!(
+        preview.body.contains("belongs to Catena"),
+        "{}",
+        preview.body
+    );
+    Ok(())
+}
+
+async fn turned_off() -> Result<()> {
+    let dev = Dev::start("--gateway-built-in=chat").await?;
+    wait_for_text(&dev.gateway, "/openapi.json", "/chat").await?;
+    wait_until(
+        "the gateway has recorded its services",
+        STEP_TIMEOUT,
+        async || (!dev.run("routes").ok()?.contains("/pins")).then_some(()),
+    )
+    .await?;
+
+    let mut texts = vec![
+        dev.run("routes")?,
+        http_get(&dev.gateway, "/openapi.json").await?.body,
+    ];
+    for page in ["", "routes", "api", "services", "traces"] {
+        texts.push(
+            http_get(&dev.console, &format!("/console/{page}"))
+                .await?
+                .body,
+        );
+    }
+    for text in texts {
+        for trace in [
+            "/pins",
+            "Pinned notes",
+            "/notes/",
+            "/users",
+            "/orders",
+            "Orders and queue",
+        ] {
+            ensure!(!text.contains(trace), "{trace}: {text}");
+        }
+    }
+    ensure!(http_get(&dev.gateway, "/pins").await?.status == 404);
+    ensure!(http_get(&dev.console, "/console/pins").await?.status == 404);
+    Ok(())
+}
+
+async fn default_access() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let file = dir.path().join("auth.yaml").display().to_string();
+    catena(0)?.run(&["ctl", "auth", "init", &file])?.ok()?;
+    let dev = Dev::start(&format!("--gateway-built-in=notes --auth={file}")).await?;
+
+    wait_for_text(&dev.gateway, "/pins", r#""data":0"#).await?;
+    for (scope, expected) in [("editor", 200), ("reader", 403)] {
+        let token = dev.run(&format!("ctl auth token ann --scope={scope} --auth={file}"))?;
+        let token = token
+            .split_whitespace()
+            .find(|word| word.starts_with("eyJ"));
+        let header = [(
+            "authorization",
+            &*format!("Bearer {}", token.unwrap_or_default()),
+        )];
+        let response = http_request_with(&dev.gateway, "GET", "/pins/exact", &header, "").await?;
+        ensure!(response.status == expected, "{scope}: {}", response.body);
+    }
     Ok(())
 }
 

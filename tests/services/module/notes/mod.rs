@@ -1,17 +1,23 @@
 //! A small built-in service: it signs notes, with a signature that documents can change.
 
 mod grpc;
+mod pins;
 
 use std::sync::Arc;
 
 use catena_app::{
     App, RunningService, Service, StartError,
-    module::{Context, Finding, Key, Module, ModuleSettings},
+    module::{Context, Finding, Key, Module, ModuleSettings, Parts, key_roots::Root, rest::Routes},
 };
+use catena_collector::health::CheckSource;
+use catena_console::section::Section;
 use clap::{ArgMatches, Command};
 use parking_lot::Mutex;
 
-use self::grpc::{DESCRIPTORS, Note, NotesServer};
+use self::{
+    grpc::{DESCRIPTORS, Note, NotesServer},
+    pins::Pins,
+};
 
 pub(crate) struct NotesModule;
 
@@ -40,6 +46,20 @@ impl Module for NotesModule {
 
     fn grpc_services(&self) -> &'static [&'static str] {
         &["notes.Notes"]
+    }
+
+    fn routes(&self) -> Option<&'static Routes> {
+        Some(&pins::ROUTES)
+    }
+
+    fn key_roots(&self) -> &'static [Root] {
+        &pins::KEY_ROOTS
+    }
+
+    fn add_parts(&self, app: &App, parts: &mut Parts) {
+        let pins = Arc::new(Pins(app.clone()));
+        parts.add::<dyn CheckSource>(pins.clone());
+        parts.add::<dyn Section>(pins);
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {
