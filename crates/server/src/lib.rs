@@ -46,7 +46,6 @@ mod config;
 mod connection;
 mod corruption;
 mod defragment;
-mod deprecated;
 mod error;
 mod http;
 mod lease;
@@ -75,9 +74,6 @@ pub use config::{
     ServerConfig,
 };
 pub use connection::{MemberTls, TlsUrls, raise_descriptor_limit};
-#[doc(hidden)]
-#[allow(deprecated, reason = "old names still compile")]
-pub use deprecated::Indoor;
 pub use member::{Member, MemberCore, StartError, StopReason, TemporaryMember};
 #[doc(hidden)]
 pub use member::{founder_ids, listen_for_probes, listen_while_waiting};
