@@ -1,4 +1,4 @@
-//! The `catena` binary: its subcommands wire the crates together.
+//! Internal: the `catena` binary. Its subcommands wire the crates together.
 //!
 //! The program checks the name that it was started under. As `etcd`, it behaves like
 //! `catena server`; as `etcdctl`, like `catena etcdctl`; and as `etcdutl`, like etcd's tool for

@@ -1,4 +1,4 @@
-//! The REST gateway: accepts HTTP requests, and calls the services.
+//! Internal: the REST gateway. It accepts HTTP requests, and calls the services.
 //!
 //! | you want to know | look at |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Raft consensus: replicates commands to the state machines of all members of a cluster.
+//! Internal: Raft consensus, which replicates commands to the state machines of all members of a cluster.
 //!
 //! Each member has a log of commands and applies it, entry by entry, to its own state machine. Raft
 //! makes the logs equal, so the state machines are equal too. This crate connects

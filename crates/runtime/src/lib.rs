@@ -1,4 +1,4 @@
-//! Interfaces to everything outside a member's own logic: clock, disk, network, randomness and
+//! Internal: interfaces to everything outside a member's own logic: clock, disk, network, randomness and
 //! tasks.
 //!
 //! `wal`, `store`, `raft`, and the parts of `server` that handle reads, leases and watches use the

@@ -1,4 +1,4 @@
-//! The services. Each service has its own storage, rules and gRPC interface, and does not use the
+//! Internal: the services. Each service has its own storage, rules and gRPC interface, and does not use the
 //! code of other services.
 //!
 //! - [`chat`]: chat rooms in the store, with the gRPC service `example.ChatService`;

@@ -1,4 +1,4 @@
-//! The replicated state machine: keys, leases, watches, members, alarms and users behind one `apply`.
+//! Internal: the replicated state machine: keys, leases, watches, members, alarms and users behind one `apply`.
 //!
 //! ```text
 //!            entry                     FrozenBatch

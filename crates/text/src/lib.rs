@@ -1,4 +1,4 @@
-//! Parsers for text that people write: in files, flags, environment variables and requests.
+//! Internal: parsers for text that people write: in files, flags, environment variables and requests.
 //!
 //! There is one parser for each kind of value, so that a value has the same meaning wherever it is
 //! written. Only numbers such as `016` are different in etcd's flags, where they are octal. The

@@ -1,4 +1,4 @@
-//! Certificates and private keys for TLS clients and servers.
+//! Internal: certificates and private keys for TLS clients and servers.
 //!
 //! | you want to | use |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! A write-ahead log: records are appended to files, and each append is durable when its callback
+//! Internal: a write-ahead log: records are appended to files, and each append is durable when its callback
 //! runs. The log stores entries for Raft, but does not interpret them.
 //!
 //! [`Wal::open`] recovers the log in a directory and starts its writer thread. [`Wal::append`]
