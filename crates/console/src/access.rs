@@ -1,8 +1,8 @@
 //! Who may read or change which namespace.
 
+use catena_config::{AppName, SHARED};
 use catena_middleware::Result;
 use catena_nacos::{namespace, scope_namespaces};
-use catena_registry::config::{AppName, SHARED};
 
 use crate::{
     console::Console,

@@ -9,8 +9,8 @@ use catena_client::{
     },
     request,
 };
+use catena_config::Meta;
 use catena_middleware::{Error, Result};
-use catena_registry::config::Meta;
 use serde::{Deserialize, Serialize};
 
 use crate::{

@@ -14,8 +14,8 @@ use catena_app::{
     module::{CONFIG_KEY_VARIABLE, parse, table},
 };
 use catena_client::Kv;
+use catena_config::Format;
 use catena_member_cli::server::shell_quoted;
-use catena_registry::config::Format;
 use catena_telemetry::log::timestamp;
 use catena_terminal::HiddenInput;
 use tokio::time::timeout;

@@ -37,7 +37,6 @@ mod store;
 #[doc = include_str!("guide.md")]
 pub mod guide {}
 
-pub use catena_config as config;
 pub use discover::{Change, Discovery, ServiceInfo, Snapshot, Updated, Watcher};
 pub use error::{Error, Result};
 pub use layout::{Layout, Override, ServiceSettings};

@@ -15,8 +15,8 @@ use catena_app::{
     auth::{Account, Accounts, AuthSettings, TOKEN_INVALID, revoke},
 };
 use catena_client::Kv;
+use catena_config::{Change, ConfigCenter, DocumentName, ExpectedVersion};
 use catena_redis::Redis;
-use catena_registry::config::{Change, ConfigCenter, DocumentName, ExpectedVersion};
 use framework::{
     programs::{self, RedisServer},
     skip, wait_until,

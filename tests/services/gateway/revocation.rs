@@ -11,7 +11,7 @@ use axum::{
 };
 use bytes::Bytes;
 use catena_app::auth::revoke;
-use catena_registry::config::{Change, ConfigCenter, DocumentName, ExpectedVersion};
+use catena_config::{Change, ConfigCenter, DocumentName, ExpectedVersion};
 use framework::wait_until;
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use catena_app::module::{command_author, config_center, main_name};
 use catena_client::{Kv, request};
+use catena_config::{Change, DocumentName, ExpectedVersion, Meta};
 use catena_key_roots::{Key, Kind};
-use catena_registry::config::{Change, DocumentName, ExpectedVersion, Meta};
 use catena_terminal::{print, print_content};
 use similar::TextDiff;
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use catena_app::module::{Finding, config_center};
 use catena_client::{Kv, pb::RangeRequest, request};
+use catena_config::DocumentName;
 use catena_gateway::stored_holes;
-use catena_registry::config::DocumentName;
 use futures_util::{StreamExt, stream};
 
 use crate::remote_store::RemoteStore;

@@ -4,11 +4,11 @@ use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::{instance_id, module};
+use catena_config::is_valid_name;
 use catena_middleware::lifecycle::PROPAGATION;
 use catena_registry::{
     Endpoint, Instance, RegisterOptions, RegistryOptions, ServiceName, Status, WEIGHT_DEFAULT,
     channel::{Identity, Roots, TlsOptions},
-    config::is_valid_name,
 };
 use catena_telemetry::log::{Format, LogConfig};
 

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Result, bail};
 use catena_app::module::{DocumentResult, Documents, Module, Reader};
-use catena_registry::config::{Config, ConfigOptions, Outcome, StoreOptions, StoreState};
+use catena_config::{Config, ConfigOptions, Outcome, StoreOptions, StoreState};
 
 use super::{settings::RunSettings, store::Store};
 

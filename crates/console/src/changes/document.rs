@@ -1,11 +1,11 @@
 //! Publications, rollbacks, deletions and canaries (gray rules) of documents.
 
 use catena_client::{pb::RangeRequest, request};
-use catena_middleware::Result;
-use catena_registry::config::{
-    self, Change, ConfigCenter, DocumentName, ExpectedVersion, GrayMatch, GrayRule,
+use catena_config::{
+    self as config, Change, ConfigCenter, DocumentName, ExpectedVersion, GrayMatch, GrayRule,
     center::{PUBLISHED_BYTES_MAX, VerifiedAuthor},
 };
+use catena_middleware::Result;
 use maud::{Markup, html};
 
 use super::{Plan, changed};

@@ -1,7 +1,7 @@
 //! The forms that add a route or a rate limit to the gateway's documents.
 
+use catena_config::{DocumentName, SHARED};
 use catena_middleware::{Result, path::PathPattern};
-use catena_registry::config::{DocumentName, SHARED};
 use serde_json::{Value, json};
 
 use super::{

@@ -1,7 +1,8 @@
 //! Changes the share of a canary: one entry of a split. The other entries divide the rest.
 
+use catena_config::SHARED;
 use catena_middleware::Result;
-use catena_registry::{ServiceName, config::SHARED};
+use catena_registry::ServiceName;
 use maud::html;
 use serde_json::{Value, json};
 

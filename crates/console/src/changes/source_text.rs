@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
+use catena_config::{Format, outline::Node};
 use catena_middleware::Result;
-use catena_registry::config::{Format, outline::Node};
 use serde_json::{Value, json};
 
 use crate::{errors::invalid, language::t, secrets::splice};

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use catena_collector::topology::{Summary, Topology};
+use catena_config::SHARED;
 use catena_middleware::Result;
-use catena_registry::{Instance, config::SHARED};
+use catena_registry::Instance;
 use maud::{Markup, html};
 
 use super::documents::document_link;

@@ -8,8 +8,8 @@ use catena_collector::{
     topology::Summary,
     traces::Search,
 };
+use catena_config::{DocumentName, Meta, SHARED, center::HistoryEntry};
 use catena_middleware::Result;
-use catena_registry::config::{DocumentName, Meta, SHARED, center::HistoryEntry};
 use catena_util::{now_ms, task::try_join_all};
 use maud::{Markup, html};
 

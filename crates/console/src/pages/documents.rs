@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use catena_client::{pb::RangeRequest, request};
-use catena_middleware::Result;
-use catena_registry::config::{
+use catena_config::{
     AppName, Change, DocumentName, Format, GrayMatch, ListenerOutcome, ListenerState,
     center::HistoryEntry,
 };
+use catena_middleware::Result;
 use catena_util::task::try_join_all;
 use maud::{Markup, html};
 

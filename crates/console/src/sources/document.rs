@@ -2,8 +2,8 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
+use catena_config::{self as config, DocumentName, DocumentVersion, Format, GrayRule};
 use catena_middleware::Result;
-use catena_registry::config::{self, DocumentName, DocumentVersion, Format, GrayRule};
 use catena_util::{secrets::document::has_signing_keys, task::try_join_all};
 use serde_json::Value;
 

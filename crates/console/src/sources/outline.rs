@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use catena_middleware::Result;
-use catena_registry::config::{
-    self, AppName, DocumentName, Format, ListenerState, center::HistoryEntry,
+use catena_config::{
+    self as config, AppName, DocumentName, Format, ListenerState, center::HistoryEntry,
 };
+use catena_middleware::Result;
 
 use super::{
     document::Current,

@@ -5,8 +5,9 @@ use std::{
     sync::Arc,
 };
 
+use catena_config::SHARED;
 use catena_middleware::Result;
-use catena_registry::{Instance, ServiceName, config::SHARED};
+use catena_registry::{Instance, ServiceName};
 use serde_json::Value;
 
 use super::{

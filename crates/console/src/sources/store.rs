@@ -17,10 +17,10 @@ use catena_client::{
     request,
 };
 use catena_collector::health::StoreHealth;
+use catena_config::{self as config, ConfigCenter};
 use catena_middleware::{Error, Result};
 use catena_registry::{
     Discovery, Instance, Registry, RegistryOptions, ServiceName,
-    config::{self, ConfigCenter},
     discover::{Listing, OtherKey},
 };
 use futures_util::{TryFutureExt, future::BoxFuture};

@@ -5,12 +5,12 @@ use catena_app::{
     module::{self, Context, Documents, Module, Offer},
 };
 use catena_collector::{ProcessReport, health::failing_settings};
+use catena_config::{Config, ConfigOptions, StoreOptions};
 use catena_gateway::{
     GatewayModule,
     routing::survey::{Setup, Survey},
 };
 use catena_middleware::Result;
-use catena_registry::config::{Config, ConfigOptions, StoreOptions};
 
 use super::{routes::GATEWAY, values::Values};
 use crate::errors::unavailable;

@@ -6,8 +6,8 @@
 
 use bytes::Bytes;
 use catena_client::pb::KeyValueView;
+use catena_config::ConfigCenter;
 use catena_middleware::Result;
-use catena_registry::config::ConfigCenter;
 
 use super::store::Store;
 use crate::user::User;

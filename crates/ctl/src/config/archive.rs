@@ -4,11 +4,11 @@ use std::{fs::File, io::Read, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::module::Module;
+use catena_config::{ConfigCenter, DocumentName, Error, ExpectedVersion};
 use catena_nacos::{
     archive::{self, Document},
     group,
 };
-use catena_registry::config::{ConfigCenter, DocumentName, Error, ExpectedVersion};
 
 use super::document::{AuthorArg, warn_unless_it_parses};
 use crate::private_file::create_private_file;

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use catena_app::module::{Module, main_name, table};
-use catena_registry::config::{
+use catena_config::{
     AppName, Change, ConfigCenter, DocumentName, Error, ExpectedVersion, Format, Meta,
     center::{FOREIGN_BYTES_MAX, HistoryEntry},
 };

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use catena_app::module::table;
-use catena_registry::config::{ConfigCenter, ExpectedVersion, Format, GrayMatch, GrayRule};
+use catena_config::{ConfigCenter, ExpectedVersion, Format, GrayMatch, GrayRule};
 
 use super::{
     document::{AuthorArg, DocumentArgs, FORMATS, ForceArg, read_document},

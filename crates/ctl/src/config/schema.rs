@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use catena_registry::config::{ConfigCenter, DocumentName, center::schema::SCHEMA_BYTES_MAX};
+use catena_config::{ConfigCenter, DocumentName, center::schema::SCHEMA_BYTES_MAX};
 use catena_terminal::print_content;
 
 use super::document::{DocumentArgs, read_input};

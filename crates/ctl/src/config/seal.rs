@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use catena_app::module::{CONFIG_KEY_VARIABLE, Module, parse};
-use catena_registry::config::Keyring;
+use catena_config::Keyring;
 
 use super::document::{DocumentArgs, read_input};
 use crate::{auth::read_secret, private_file::create_private_file};

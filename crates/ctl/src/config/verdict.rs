@@ -3,9 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Result, bail};
-use catena_registry::config::{
-    Change, ConfigCenter, DocumentName, ListenerOutcome, ListenerState, Meta,
-};
+use catena_config::{Change, ConfigCenter, DocumentName, ListenerOutcome, ListenerState, Meta};
 use catena_text::printable;
 use tokio::time::{Instant, sleep, timeout_at};
 

@@ -9,8 +9,9 @@ use catena_app::module::{
     global_store::{Writer, problems_prefix},
 };
 use catena_client::request::prefix_end;
+use catena_config::SHARED;
 use catena_regions::REGION;
-use catena_registry::{Layout, ServiceName, config::SHARED};
+use catena_registry::{Layout, ServiceName};
 use catena_scaler::SCALER;
 
 /// The name of the built-in gateway.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use catena_app::module::{Module, Placement};
-use catena_registry::config::Format;
+use catena_config::Format;
 use catena_scaler::{Policies, Policy};
 use serde::Deserialize;
 
@@ -40,7 +40,7 @@ pub(super) enum ClusterError {
     #[error("{0}.database: a pod would lose a SQLite file, so use a database server")]
     FileWithoutVolume(&'static str),
     #[error(transparent)]
-    Document(#[from] catena_registry::config::Error),
+    Document(#[from] catena_config::Error),
     #[error("{0}")]
     InvalidPolicy(String),
     #[error("{0}")]

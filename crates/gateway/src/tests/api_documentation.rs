@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use catena_registry::config::center::schema::{Coercion, Schema};
+use catena_config::center::schema::{Coercion, Schema};
 use serde_json::{Value, json};
 
 use super::{

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use catena_client::{Kv, request};
-use catena_registry::config::{
+use catena_config::{
     AppName, Change, Config, ConfigCenter, ConfigOptions, DocumentName, Error, ExpectedVersion,
     Format, GrayMatch, GrayRule, ListenerOutcome, StoreOptions, StoreState, WatchedValue,
     center::PUBLISHED_BYTES_MAX,
@@ -89,7 +89,7 @@ pub(crate) async fn wait_for_rate(watched: &WatchedValue<Limits>, wanted: u64) -
 /// Waits until the status fulfils `wanted`.
 async fn wait_for_status(
     config: &Config,
-    wanted: impl Fn(&catena_registry::config::Status) -> bool,
+    wanted: impl Fn(&catena_config::Status) -> bool,
 ) -> Result<()> {
     let mut status = config.status();
     let found = status.wait_for(wanted);

@@ -14,9 +14,9 @@ use catena_client::{
     pb::TxnRequest,
     request::{self, Operation},
 };
+use catena_config::{ConfigCenter, DocumentName, ExpectedVersion};
 use catena_gateway::{admin, nacos};
 use catena_middleware::{Health, chain::ChainService, observe::RequestMetrics};
-use catena_registry::config::{ConfigCenter, DocumentName, ExpectedVersion};
 use catena_telemetry::metrics::Registry;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
-use catena_registry::config::{
+use catena_config::{
     Change, Config, ConfigCenter, ConfigOptions, DocumentName, ExpectedVersion, GrayMatch,
     GrayRule, Keyring, Outcome, Parser, Reader, WatchedValue,
 };
@@ -40,7 +40,7 @@ pub(crate) const REVISION_CASES: &[Case] = &[case!(
 type Limits = BTreeMap<String, u64>;
 
 /// Reads the table `limits`, and warns about other keys.
-fn parse(reader: &Reader<'_>) -> catena_registry::config::Result<Limits> {
+fn parse(reader: &Reader<'_>) -> catena_config::Result<Limits> {
     for key in reader.own_keys().iter().filter(|key| *key != "limits") {
         reader.warn(key, "unknown key");
     }

@@ -4,12 +4,12 @@ use std::{fmt::Display, path::Path};
 
 use anyhow::{Context, Result, ensure};
 use axum::Router;
+use catena_config::{ConfigCenter, DocumentName, Error, ExpectedVersion};
 use catena_gateway::nacos;
 use catena_middleware::{
     chain::ChainService,
     serve::{ConnectionLimits, ServerHandle, serve},
 };
-use catena_registry::config::{ConfigCenter, DocumentName, Error, ExpectedVersion};
 use framework::{RunningTool, Tool, programs, wait_until};
 use tokio::{net::TcpListener, time::timeout};
 use tokio_util::sync::CancellationToken;

@@ -8,8 +8,8 @@ use axum::{
     body::Body,
     http::{HeaderMap, Request},
 };
+use catena_config::{ConfigCenter, DocumentName};
 use catena_middleware::chain::ChainService;
-use catena_registry::config::{ConfigCenter, DocumentName};
 use http_body_util::BodyExt;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};

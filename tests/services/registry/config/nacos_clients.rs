@@ -11,7 +11,7 @@
 use std::{fs, io, path::PathBuf, process::Command};
 
 use anyhow::{Result, ensure};
-use catena_registry::config::{ConfigCenter, DocumentName};
+use catena_config::{ConfigCenter, DocumentName};
 use framework::{
     Tool,
     programs::{MissingProgram, install_once, peers_dir, run_install_command},

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use catena_registry::config::{Config, ConfigCenter, ExpectedVersion, Subscription};
+use catena_config::{Config, ConfigCenter, ExpectedVersion, Subscription};
 use framework::wait_until;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;

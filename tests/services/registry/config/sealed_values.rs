@@ -4,7 +4,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use catena_registry::config::{
+use catena_config::{
     Change, Config, ConfigCenter, ConfigOptions, Error, ExpectedVersion, GrayMatch, GrayRule,
     Keyring, ListenerOutcome, SealError, StoreOptions, WatchedValue,
 };

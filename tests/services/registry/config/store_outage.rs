@@ -2,7 +2,7 @@
 //! backup, or loses its data.
 
 use anyhow::{Result, ensure};
-use catena_registry::config::{ConfigCenter, ExpectedVersion};
+use catena_config::{ConfigCenter, ExpectedVersion};
 
 use crate::{
     config::{

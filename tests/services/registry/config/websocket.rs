@@ -4,8 +4,8 @@
 use std::{fs, net::SocketAddr, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
+use catena_config::{Change, ExpectedVersion};
 use catena_middleware::serve::{ConnectionLimits, ServerHandle, serve};
-use catena_registry::config::{Change, ExpectedVersion};
 use framework::{RunningTool, Tool, programs, wait_until};
 use serde_json::{Value, json};
 use tokio::{

@@ -8,7 +8,7 @@ use catena_app::{
     AuthSource, Settings,
     auth::{Account, Accounts},
 };
-use catena_registry::config::{ConfigCenter, DocumentName};
+use catena_config::{ConfigCenter, DocumentName};
 use framework::NacosClient;
 use ring::hmac;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use catena_registry::config::{ConfigCenter, DocumentName, Format, GrayMatch, GrayRule};
+use catena_config::{ConfigCenter, DocumentName, Format, GrayMatch, GrayRule};
 use framework::{NacosClient, Tool, catena_binary, eventually};
 use serde_json::json;
 

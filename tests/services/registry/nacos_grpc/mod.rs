@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use catena_app::{App, Settings};
+use catena_config::ConfigCenter;
 use catena_gateway::nacos::Server;
-use catena_registry::config::ConfigCenter;
 use framework::{NacosClient, http_request};
 use serde_json::{Value, json};
 

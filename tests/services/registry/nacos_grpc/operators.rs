@@ -4,10 +4,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use catena_registry::{
-    Discovery, ServiceName,
-    config::{Change, ConfigCenter, DocumentName, ExpectedVersion},
-};
+use catena_config::{Change, ConfigCenter, DocumentName, ExpectedVersion};
+use catena_registry::{Discovery, ServiceName};
 use framework::{NacosClient, eventually};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use catena_collector::topology::Topology;
+use catena_config::SHARED;
 use catena_gateway::routing::survey::Survey;
 use catena_middleware::Result;
-use catena_registry::config::SHARED;
 use maud::{Markup, html};
 
 use super::{
