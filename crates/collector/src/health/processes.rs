@@ -64,7 +64,6 @@ pub fn failing_settings(
 
 fn resource(metric: &Metric, process: &ProcessReport, now_ms: i64) -> Option<Check> {
     let service = metric.labels.get("service")?.as_str();
-    // Processes of 0.3.0 do not name their machine.
     let machine = match process.instances.first() {
         Some(instance) if process.machine.is_empty() => instance.id.as_str(),
         _ => process.machine.as_str(),

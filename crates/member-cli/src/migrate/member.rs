@@ -144,9 +144,9 @@ impl Member {
             Err(error) if !error.is(errors::ROLE_NOT_FOUND) => {
                 Err(error).context("cannot access the roles")
             }
-            _ => bail!(
-                "the member does not stop changes of users and roles: --etcdutl needs Catena 0.4.0 or later"
-            ),
+            _ => {
+                bail!("the member does not stop changes of users and roles, which --etcdutl needs")
+            }
         }
     }
 
