@@ -18,7 +18,7 @@ use crate::{
     LiveFeatures, NAME, access, config_api,
     endpoints::{Group, own_endpoints},
     gateway::with_fallbacks,
-    routes::{openapi, ping, prometheus},
+    handlers::{openapi, ping, prometheus},
 };
 
 /// The name of the setting with the address.

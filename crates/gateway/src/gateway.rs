@@ -20,7 +20,7 @@ use tower::{ServiceExt, util::MapRequestLayer};
 use crate::{
     LiveFeatures, access,
     endpoints::{self, Endpoint, Group, ServiceRoutes},
-    routes,
+    handlers,
 };
 
 /// The names of the middleware: for all requests, for requests to gateways, for the gateway's own
@@ -50,7 +50,7 @@ pub fn definition(services: ServiceRoutes, more: Router, live: Option<LiveFeatur
         None => more,
     };
 
-    let router: Router = routes::ping::router().merge(more);
+    let router: Router = handlers::ping::router().merge(more);
     let finder = route_finder(router.clone());
     if let Some(live) = &live {
         live.routing

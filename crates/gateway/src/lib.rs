@@ -3,8 +3,8 @@
 //! | you want to know | look at |
 //! |---|---|
 //! | the steps of a request, in their order | `steps.rs` |
-//! | which routes the gateway serves itself | `endpoints/`, and `routes/` for the handlers |
-//! | how these routes are documented for users | [`routes::openapi`] |
+//! | which routes the gateway serves itself | `endpoints/`, and [`handlers`] |
+//! | how these routes are documented for users | [`handlers::openapi`] |
 //! | how configured routes pass requests on to other services | [`routing`] |
 //! | how a built-in service declares its routes | [`ServiceRoutes`], [`LiveFeatures::serve_annotated`] |
 //! | how the gateway is built | [`definition`] |
@@ -30,6 +30,7 @@ mod config_api;
 mod digest;
 mod endpoints;
 mod gateway;
+pub mod handlers;
 mod https;
 mod idempotency;
 mod invalid;
@@ -42,7 +43,6 @@ mod obstacles;
 mod parsed;
 pub mod policies;
 mod readiness;
-pub mod routes;
 pub mod routing;
 mod settings;
 mod steps;

@@ -8,7 +8,7 @@ use catena_app::{
     axum::{Router, routing::get},
 };
 use catena_client::Kv;
-use catena_gateway::routes;
+use catena_gateway::handlers;
 use framework::{Cluster, Setup, Target, wait_until};
 
 use crate::fixture::{
@@ -32,7 +32,7 @@ impl Shop {
         let app = App::with_store(kv, settings).unwrap();
 
         let sender = get(async |identity: Identity| identity.subject().to_owned());
-        let keys = app.authenticator().map(routes::auth::router);
+        let keys = app.authenticator().map(handlers::auth::router);
         let router = Router::new().route("/{*rest}", sender);
         let service = Service::new("shop")
             .http(router.merge(keys.unwrap_or_default()))

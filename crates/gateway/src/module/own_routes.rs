@@ -5,7 +5,7 @@ use catena_app::{Outbound, StartError, module::Context};
 
 use crate::{
     LiveFeatures, ServiceRoutes,
-    routes::{auth, openapi},
+    handlers::{auth, openapi},
 };
 
 /// The handlers of the public port. Those of `services` make their calls with `outbound`.
