@@ -2,6 +2,9 @@
 //!
 //! They are outside the range of ephemeral ports, so that no outgoing connection can take the port
 //! of a member that is about to restart. Each test process takes blocks of ports for itself.
+//!
+//! A gateway also listens 1500 above its port. So the blocks are in bands of 1500 ports, and no port of the
+//! band after each is returned.
 
 use std::{
     net::{Ipv4Addr, UdpSocket},
@@ -15,11 +18,14 @@ use tokio::net::TcpSocket;
 /// Ports in a block.
 const BLOCK: u16 = 100;
 
-static PORTS: Mutex<Ports> = Mutex::new(Ports::new(11_000, 160));
+/// Blocks in a band.
+const BAND: u16 = 15;
+
+static PORTS: Mutex<Ports> = Mutex::new(Ports::new(11_000, 7 * BAND));
 
 /// The ports for `catena up` are above the ephemeral range. There is no room for its default steps
 /// of 10000, so it places the members on consecutive ports.
-static CATENA_UP_PORTS: Mutex<Ports> = Mutex::new(Ports::new(63_000, 20));
+static CATENA_UP_PORTS: Mutex<Ports> = Mutex::new(Ports::new(62_400, BAND));
 
 /// Returns a port on 127.0.0.1 that is free and that no running test process has returned before.
 pub fn free_port() -> u16 {
@@ -88,7 +94,7 @@ impl Ports {
         let begin = process::id() % u32::from(self.blocks);
         let begin = u16::try_from(begin).expect("the number of blocks is below 65536");
         let blocks = (begin..self.blocks).chain(0..begin);
-        let mut firsts = blocks.map(|block| self.first + block * BLOCK);
+        let mut firsts = blocks.map(|block| self.first + (block + block / BAND * BAND) * BLOCK);
         let taken = firsts.find_map(|first| {
             let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?;
             Some((first, lock))
