@@ -61,7 +61,13 @@ fn without_login_password(url: &str) -> Option<String> {
         let is_port = port.bytes().all(|byte| byte.is_ascii_digit());
         (!is_port).then(|| rest.rfind('@'))?
     };
-    let at = before_parameters.rfind('@').or_else(has_password)?;
+    // An `@` in the parameters ends a password too, unless it is in the value of one.
+    let is_in_value = |at: &usize| {
+        let parameter = rest[..*at].rsplit(['?', '&']).next().unwrap_or_default();
+        *at > before_parameters.len() && parameter.contains('=')
+    };
+    let mut signs = rest.rmatch_indices('@').map(|(at, _)| at);
+    let at = signs.find(|at| !is_in_value(at)).or_else(has_password)?;
     let (user, _password) = rest[..at].split_once(':')?;
     Some(format!("{scheme}://{user}:***{}", &rest[at..]))
 }
@@ -91,6 +97,16 @@ mod tests {
     fn secret_parameters_of_a_url_are_hidden() {
         let shown = super::without_password("x://h/d?sslPassword=S3&token=S3&sslmode=require");
         assert_eq!(shown, "x://h/d?sslPassword=***&token=***&sslmode=require");
+    }
+
+    #[test]
+    fn password_with_a_question_mark_is_hidden() {
+        for password in ["12?S3", "?S3", "S3@a?S3", "S3?a=S3"] {
+            let shown = super::without_password(&format!("x://u:{password}@h/d"));
+            assert_eq!(shown, "x://u:***@h/d");
+        }
+        let without_one = "x://h:5432/d?user=a@b";
+        assert_eq!(super::without_password(without_one), without_one);
     }
 
     #[test]
