@@ -46,7 +46,7 @@ fn deletion_of_the_users_is_reported_and_repeats_no_id() {
     }
 }
 
-/// Y12.
+/// Y14.
 #[test]
 fn recovery_brings_back_whole_users_or_nothing() {
     let dir = tempfile::tempdir().unwrap();

@@ -30,7 +30,7 @@ async fn run_go_example(is_embedded: bool) -> Result<()> {
         "gateway".to_owned(),
         "user".to_owned(),
         "--user-database=store:".to_owned(),
-        "--user-ids=counted".to_owned(),
+        "--user-numbering=counted".to_owned(),
         format!("--gateway-listen={gateway}"),
         format!("--user-listen={user}"),
     ];

@@ -14,7 +14,7 @@
 //! - Each user has separate keys. Without authentication, all clients share them.
 //! - If the client disconnects, the request continues, so that the client gets the response when it
 //!   sends the request again.
-//! - Responses with 429 or a server error are not stored, so the next request with the key is
+//! - Responses with 422, 429 or a server error are not stored, so the next request with the key is
 //!   executed. The handler gets a hash of the user and the key in the header, and can pass it to its service.
 
 mod key;

@@ -29,7 +29,12 @@ impl StoredResponse {
     /// too large.
     pub(super) async fn copy(response: Response) -> (Response, Option<Self>) {
         let status = response.status();
-        let is_final = !status.is_server_error() && status != StatusCode::TOO_MANY_REQUESTS;
+        // With 422, a service says that the key belongs to an earlier request, whose retry must still reach it.
+        let leaves_key_free = [
+            StatusCode::TOO_MANY_REQUESTS,
+            StatusCode::UNPROCESSABLE_ENTITY,
+        ];
+        let is_final = !status.is_server_error() && !leaves_key_free.contains(&status);
         let length = response.body().size_hint().exact();
         if !is_final || length.is_none_or(|bytes| bytes > BYTES_MAX as u64) {
             return (response, None);

@@ -8,13 +8,14 @@ use catena_api::{
         users_server::Users,
     },
 };
+use catena_app::Identity;
 use catena_middleware::{
     Error, Language,
     validate::{Checker, Violation, fields, parse_id},
 };
 use tonic::{Request, Response, Status};
 
-use super::{User, UserFields, UserPatch, UserStore};
+use super::{IdempotencyKey, User, UserFields, UserPatch, UserStore};
 use crate::chain::{idempotency_key, split};
 
 /// The result of a gRPC method.
@@ -41,7 +42,9 @@ impl Users for UserStore {
         checker.finish()?;
 
         let fields = UserFields { name, email, age };
-        let user = UserStore::create(self, fields, key.as_deref()).await?;
+        let caller = call.extensions().get().map_or("", Identity::user_id);
+        let key = key.as_deref().map(|key| IdempotencyKey { caller, key });
+        let user = UserStore::create(self, fields, key).await?;
         Ok(Response::new(user.into()))
     }
 

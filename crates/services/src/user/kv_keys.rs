@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `ids/{id}`, with 19 digits | the user, as encoded protobuf |
 //! | `emails/{address in lower case}` | the id of the user with this address |
-//! | `sign-ups/{name}` | the id of the user that the [sign-up](super::table::SignUp) with this name has created |
+//! | `sign-ups/{name}` | a [receipt](super::table::Receipt): the id of its user, its time and its request, separated by spaces |
 //! | `last-id` | the [counter](super::kv_counter) of counted ids |
 
 use catena_client::{

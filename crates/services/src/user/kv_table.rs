@@ -17,7 +17,7 @@ use super::{
     USER_ALREADY_EXISTS, User, kv_counter,
     kv_keys::{address_key, last_read, sign_up_key, user_key, users_after},
     sign_up::SignUps,
-    table::{Changes, Insertion, SignUp},
+    table::{Changes, Insertion, Receipt, SignUp},
 };
 
 /// The users of one namespace in the store.
@@ -28,9 +28,10 @@ pub(super) struct KvTable<'a> {
 impl SignUps for KvTable<'_> {
     async fn insert(&self, sign_up: &SignUp, given_id: Option<i64>) -> Result<Insertion> {
         let address = address_key(self.store, &sign_up.user.email);
-        let name = sign_up.name.as_ref();
-        let name = name.map(|name| sign_up_key(self.store, name));
-        let unique_keys: Vec<_> = address.into_iter().chain(name).collect();
+        let receipt = sign_up.receipt.as_ref();
+        let receipt = receipt.map(|receipt| (sign_up_key(self.store, &receipt.name), receipt));
+        let receipt_key = receipt.iter().map(|(key, _)| key.clone());
+        let unique_keys: Vec<_> = address.iter().cloned().chain(receipt_key).collect();
 
         let id = match given_id {
             Some(id) => Some(id),
@@ -46,8 +47,17 @@ impl SignUps for KvTable<'_> {
             success: vec![request::put(key.clone(), encode(&sign_up.user.with_id(id))).op()],
             failure: vec![request::get(key).op()],
         };
-        for key in unique_keys {
-            take_key(&mut insert, key, id);
+        if let Some(address) = address {
+            take_key(&mut insert, address, id.to_string());
+        }
+        if let Some((
+            key,
+            Receipt {
+                request, time_ms, ..
+            },
+        )) = receipt
+        {
+            take_key(&mut insert, key, format!("{id} {time_ms} {request}"));
         }
 
         let response = self.store.txn(insert).await?;
@@ -60,23 +70,30 @@ impl SignUps for KvTable<'_> {
         Ok(Insertion::Conflict)
     }
 
-    async fn created_by(&self, name: &str) -> Result<Option<User>> {
+    async fn receipt(&self, name: &str) -> Result<Option<(Receipt, i64)>> {
+        let found = self
+            .store
+            .range(request::get(sign_up_key(self.store, name)))
+            .await?;
+        Ok(found.kvs.first().map(|pair| decode_receipt(name, pair)))
+    }
+
+    async fn forget(&self, name: &str, id: i64) -> Result<()> {
         let key = sign_up_key(self.store, name);
-        let Some(record) = self.store.range(request::get(key.clone())).await?.kvs.pop() else {
-            return Ok(None);
-        };
-        let record = record.view();
-        let id = String::from_utf8_lossy(&record.value).parse();
-        let user = self.get(id.unwrap_or_default()).await?;
-        if user.is_none() {
-            let forget = TxnRequest {
-                compare: vec![request::modified_at(key.clone(), record.mod_revision)],
+        let found = self.store.range(request::get(key.clone())).await?.kvs.pop();
+        if let Some(pair) = found.filter(|pair| decode_receipt(name, pair).1 == id) {
+            let delete = TxnRequest {
+                compare: vec![request::modified_at(key.clone(), pair.view().mod_revision)],
                 success: vec![request::delete(key).op()],
                 failure: Vec::new(),
             };
-            self.store.txn(forget).await?;
+            self.store.txn(delete).await?;
         }
-        Ok(user)
+        Ok(())
+    }
+
+    async fn has_user(&self, id: i64) -> Result<bool> {
+        Ok(self.read(id).await?.is_some())
     }
 
     async fn has_address(&self, email: &str) -> Result<bool> {
@@ -118,7 +135,7 @@ impl KvTable<'_> {
             if from != to {
                 release_address(&mut update, from);
                 if let Some(to) = to {
-                    take_key(&mut update, to, id);
+                    take_key(&mut update, to, id.to_string());
                 }
             }
 
@@ -161,10 +178,10 @@ impl KvTable<'_> {
     }
 }
 
-/// Gives the key of an address or a sign-up to the user `id`. The transaction fails if the key exists.
-fn take_key(txn: &mut TxnRequest, key: String, id: i64) {
+/// Creates the key of an address or a receipt. The transaction fails if the key exists.
+fn take_key(txn: &mut TxnRequest, key: String, value: String) {
     txn.compare.push(request::absent(key.clone()));
-    txn.success.push(request::put(key, id.to_string()).op());
+    txn.success.push(request::put(key, value).op());
 }
 
 fn release_address(txn: &mut TxnRequest, address: Option<String>) {
@@ -185,4 +202,19 @@ fn decode(kv: &KeyValue) -> Result<User> {
         email: message.email,
         age: message.age,
     })
+}
+
+/// An invalid value counts as a receipt that has expired.
+fn decode_receipt(name: &str, pair: &KeyValue) -> (Receipt, i64) {
+    let value = pair.value();
+    let text = String::from_utf8_lossy(&value);
+    let mut words = text.split(' ');
+    let mut number = || words.next().and_then(|word| word.parse().ok()).unwrap_or(0);
+    let id = number();
+    let receipt = Receipt {
+        name: name.to_owned(),
+        time_ms: number(),
+        request: words.collect(),
+    };
+    (receipt, id)
 }

@@ -36,6 +36,7 @@ pub use local::LocalUsers;
 #[doc(hidden)]
 pub use module::UserModule;
 pub use server::{NAME, UserOptions, UserService, check_database_url};
+pub use table::IdempotencyKey;
 pub use user_store::{User, UserFields, UserPatch, UserRules, UserStore};
 
 /// No user has this id.

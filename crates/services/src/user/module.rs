@@ -31,8 +31,8 @@ const AGE_MIN: TypedKey<u8> = Key::new("age-min", "YEARS", "Minimum age of a use
     .parse(|text| parse::number(text, "a number of years", 0..=255))
     .typed();
 
-const IDS: TypedKey<UserIds> = Key::new(
-    "ids",
+const NUMBERING: TypedKey<UserIds> = Key::new(
+    "numbering",
     "SOURCE",
     "Ids of new users: clock, for ids that never repeat, or counted, for 1, 2, 3 as in `up` and `dev`",
 )
@@ -79,7 +79,7 @@ impl Module for UserModule {
     }
 
     fn settings(&self) -> Vec<Key> {
-        vec![DATABASE.key, AGE_MIN.key, IDS.key, CALL_TIMEOUT.key]
+        vec![DATABASE.key, AGE_MIN.key, NUMBERING.key, CALL_TIMEOUT.key]
     }
 
     fn defaults(&self) -> &'static [(&'static str, &'static str)] {
@@ -93,7 +93,7 @@ impl Module for UserModule {
         let settings = &context.settings;
         let rules = UserRules {
             age_min: settings.get(&AGE_MIN),
-            ids: settings.get(&IDS),
+            ids: settings.get(&NUMBERING),
         };
         let service = UserService::open_in(context.app(), &settings.get(&DATABASE), rules).await;
         let service = service.map_err(|error| {
@@ -134,7 +134,7 @@ impl Module for UserModule {
     }
 
     fn local_settings(&self, dir: &Path) -> Vec<(&'static str, String)> {
-        vec![FILE.setting_in(dir), ("ids", "counted".to_owned())]
+        vec![FILE.setting_in(dir), ("numbering", "counted".to_owned())]
     }
 
     fn complete_recovery(&self) -> Option<CompleteRecovery> {

@@ -18,11 +18,11 @@ pub(super) const DELETE: &str = "DELETE FROM users WHERE id = ?";
 
 pub(super) const FIND_ADDRESS: &str = "SELECT id FROM users WHERE email_key = ?";
 
-pub(super) const RECORD_SIGN_UP: &str = "INSERT INTO catena_sign_ups (name, user_id) VALUES (?, ?)";
+pub(super) const ADD_RECEIPT: &str =
+    "INSERT INTO catena_sign_ups (name, request, time_ms, user_id) VALUES (?, ?, ?, ?)";
 
-pub(super) const GET_BY_SIGN_UP: &str = "SELECT id, name, email, age FROM users
-    WHERE id = (SELECT user_id FROM catena_sign_ups WHERE catena_sign_ups.name = ?)";
+pub(super) const GET_RECEIPT: &str =
+    "SELECT request, time_ms, user_id FROM catena_sign_ups WHERE name = ?";
 
-/// Forgets a sign-up whose user was deleted.
-pub(super) const FORGET_SIGN_UP: &str = "DELETE FROM catena_sign_ups
-    WHERE name = ? AND NOT EXISTS (SELECT 1 FROM users WHERE id = user_id)";
+pub(super) const DELETE_RECEIPT: &str =
+    "DELETE FROM catena_sign_ups WHERE name = ? AND user_id = ?";

@@ -1,16 +1,16 @@
 //! [`SqlTable`]: users in SQLite, MySQL, MariaDB or PostgreSQL.
 
-use catena_data::{Access, Database, FromRow, OpenError, Tables, is_duplicate, values};
+use catena_data::{Access, Database, FromRow, OpenError, Row, Tables, Value, is_duplicate, values};
 use catena_middleware::error::{Error, Result};
 
 use super::{
     USER_ALREADY_EXISTS, User, queries,
     sign_up::SignUps,
-    table::{Changes, Insertion, SignUp, ValidatedUser, email_key},
+    table::{Changes, Insertion, Receipt, SignUp, ValidatedUser, email_key},
 };
 
-const CREATE_SIGN_UPS: &str =
-    "CREATE TABLE catena_sign_ups (name {key} NOT NULL PRIMARY KEY, user_id BIGINT NOT NULL)";
+const CREATE_SIGN_UPS: &str = "CREATE TABLE catena_sign_ups (name {key} NOT NULL PRIMARY KEY,
+    request {key} NOT NULL, time_ms BIGINT NOT NULL, user_id BIGINT NOT NULL)";
 
 /// Earlier releases record the first migration in `_sqlx_migrations`. It has `IF NOT EXISTS`, so
 /// each release opens the databases of the others.
@@ -42,9 +42,13 @@ impl SignUps for SqlTable<'_> {
         let ValidatedUser { name, email, age } = &sign_up.user;
         let row = values![name, email, key_column(email), *age];
         let mut session = self.database.acquire(Access::Write).await?;
-        let inserted = match &sign_up.name {
-            Some(name) => {
-                let record = (queries::RECORD_SIGN_UP, values![name]);
+        let inserted = match &sign_up.receipt {
+            Some(Receipt {
+                name,
+                request,
+                time_ms,
+            }) => {
+                let record = (queries::ADD_RECEIPT, values![name, request, *time_ms]);
                 session
                     .insert_and_execute(queries::NEW_ROW, id, row, record)
                     .await
@@ -57,33 +61,57 @@ impl SignUps for SqlTable<'_> {
         }
     }
 
-    async fn created_by(&self, name: &str) -> Result<Option<User>> {
+    async fn receipt(&self, name: &str) -> Result<Option<(Receipt, i64)>> {
+        let rows = self
+            .read_latest(queries::GET_RECEIPT, values![name])
+            .await?;
+        let Some(row) = rows.first() else {
+            return Ok(None);
+        };
+        let receipt = Receipt {
+            name: name.to_owned(),
+            request: row.text(0)?,
+            time_ms: row.integer(1)?,
+        };
+        Ok(Some((receipt, row.integer(2)?)))
+    }
+
+    async fn forget(&self, name: &str, id: i64) -> Result<()> {
         let mut session = self.database.acquire(Access::Write).await?;
-        let user = User::first(
-            &session
-                .query(queries::GET_BY_SIGN_UP, values![name])
-                .await?,
-        )?;
-        if user.is_none() {
-            session
-                .execute(queries::FORGET_SIGN_UP, values![name])
-                .await?;
-        }
-        Ok(user)
+        session
+            .execute(queries::DELETE_RECEIPT, values![name, id])
+            .await
+            .map(drop)
+    }
+
+    async fn has_user(&self, id: i64) -> Result<bool> {
+        Ok(!self
+            .read_latest(queries::GET, values![id])
+            .await?
+            .is_empty())
     }
 
     async fn has_address(&self, email: &str) -> Result<bool> {
         let Some(key) = email_key(email) else {
             return Ok(false);
         };
-        // A replica may not have the user yet.
-        let mut session = self.database.acquire(Access::Write).await?;
-        let found = session.query(queries::FIND_ADDRESS, values![key]).await?;
+        let found = self
+            .read_latest(queries::FIND_ADDRESS, values![key])
+            .await?;
         Ok(!found.is_empty())
     }
 }
 
 impl SqlTable<'_> {
+    /// Reads on the connection for writes, because a replica may lack what an insert has just conflicted with.
+    async fn read_latest(&self, sql: &str, values: Vec<Value>) -> Result<Vec<Row>> {
+        self.database
+            .acquire(Access::Write)
+            .await?
+            .query(sql, values)
+            .await
+    }
+
     /// Refuses the table of another program, whose rows the service would show and delete.
     pub(super) async fn check_owner(&self) -> Result<(), OpenError> {
         let (database, select) = (

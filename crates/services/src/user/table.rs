@@ -1,7 +1,8 @@
 //! What the two kinds of storage, `sql_table.rs` and `kv_table.rs`, have in common.
 
+use catena_util::{hex, now_ms};
 use ring::digest::{SHA256, digest};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::User;
 
@@ -27,25 +28,45 @@ impl ValidatedUser {
 /// A request for a new user.
 pub(super) struct SignUp {
     pub(super) user: ValidatedUser,
-    /// A hash of the idempotency key and the fields, if the request has such a key. The database keeps it in
-    /// the same transaction as the user, so a retry finds that user.
-    pub(super) name: Option<String>,
+    /// If the request has an idempotency key. The database stores it in the same transaction as the user.
+    pub(super) receipt: Option<Receipt>,
+}
+
+/// What a database keeps of a sign-up, so that a retry creates no second user.
+#[derive(Clone, Debug)]
+pub(super) struct Receipt {
+    /// A hash of the caller and the idempotency key.
+    pub(super) name: String,
+    /// A hash of the fields.
+    pub(super) request: String,
+    pub(super) time_ms: i64,
+}
+
+/// The idempotency key of a request.
+#[derive(Clone, Copy, Debug)]
+pub struct IdempotencyKey<'a> {
+    /// The caller's user id; empty without authentication. Each caller has its own keys.
+    pub caller: &'a str,
+    /// The key.
+    pub key: &'a str,
 }
 
 impl SignUp {
-    pub(super) fn new(user: ValidatedUser, idempotency_key: Option<&str>) -> Self {
-        let name = idempotency_key.map(|key| {
-            let request = json!([key, user.name, user.email, user.age]).to_string();
-            catena_util::hex(digest(&SHA256, request.as_bytes()).as_ref())
+    pub(super) fn new(user: ValidatedUser, key: Option<IdempotencyKey<'_>>) -> Self {
+        let hash = |parts: Value| hex(digest(&SHA256, parts.to_string().as_bytes()).as_ref());
+        let receipt = key.map(|IdempotencyKey { caller, key }| Receipt {
+            name: hash(json!([caller, key])),
+            request: hash(json!([user.name, user.email, user.age])),
+            time_ms: now_ms(),
         });
-        Self { user, name }
+        Self { user, receipt }
     }
 }
 
 /// The result of one attempt to store a [`SignUp`].
 pub(super) enum Insertion {
     Created(i64),
-    /// The id or the address is taken, or the sign-up has been stored before.
+    /// The id or the address is taken, or a receipt has this name.
     Conflict,
 }
 
@@ -82,4 +103,25 @@ impl From<ValidatedUser> for Changes {
 /// The unique key of an email address, if the user has one. It ignores case; addresses are ASCII.
 pub(super) fn email_key(email: &str) -> Option<String> {
     (!email.is_empty()).then(|| email.to_ascii_lowercase())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn callers_have_separate_idempotency_keys() {
+        let [ann, bob] = ["ann", "bob"].map(|caller| {
+            let user = ValidatedUser {
+                name: "a".to_owned(),
+                email: String::new(),
+                age: None,
+            };
+            SignUp::new(user, Some(IdempotencyKey { caller, key: "k" }))
+                .receipt
+                .unwrap()
+        });
+        assert_ne!(ann.name, bob.name);
+        assert_eq!(ann.request, bob.request);
+    }
 }

@@ -13,7 +13,7 @@ use super::{
     kv_table::KvTable,
     queries, sign_up,
     sql_table::{SqlTable, TABLES},
-    table::{Changes, SignUp, ValidatedUser},
+    table::{Changes, IdempotencyKey, SignUp, ValidatedUser},
 };
 
 /// The default number of users on a page.
@@ -127,9 +127,12 @@ impl UserStore {
         &self.admission
     }
 
-    /// Creates a user. If a user was created with the same idempotency key and the same fields, it returns
-    /// that user instead.
-    pub async fn create(&self, input: UserFields, idempotency_key: Option<&str>) -> Result<User> {
+    /// Creates a user. A retry with the same idempotency key gets the same result, and creates none.
+    pub async fn create(
+        &self,
+        input: UserFields,
+        idempotency_key: Option<IdempotencyKey<'_>>,
+    ) -> Result<User> {
         let request = SignUp::new(self.check(input)?, idempotency_key);
         with_table!(self, CREATE, |table| sign_up::create(
             &table,

@@ -51,7 +51,7 @@ impl Service {
             "run",
             name,
             "--user-listen=127.0.0.1:0",
-            "--user-ids=counted",
+            "--user-numbering=counted",
             "--gateway-listen=127.0.0.1:0",
             "--log-format=console",
             &endpoints,

@@ -153,6 +153,7 @@ registry = "embedded"
 log-level = "warn"
 
 [user]
+numbering = "counted"
 listen = "127.0.0.1:{grpc}"
 database = "sqlite:{directory}/users.db"
 

@@ -147,7 +147,7 @@ async fn public_rules_open_their_routes_and_nothing_else(chain: &mut Chain) -> R
     chain.add_with(
         "user",
         &["user"],
-        &["--user-database=store:", "--user-ids=counted"],
+        &["--user-database=store:", "--user-numbering=counted"],
     )?;
     chain.start_together().await?;
     chain.gateway.add_product("tea", 10).await?;

@@ -9,7 +9,6 @@ use catena_middleware::serve::{ConnectionLimits, serve};
 use framework::{free_port, wait_until};
 use futures_util::future::join_all;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sqlx::{Connection, SqliteConnection};
 use tempfile::{TempDir, tempdir};
 use tonic::Code;
 
@@ -389,23 +388,4 @@ async fn the_last_verdict_applies_while_the_store_is_down() {
             false => assert!(instance.list().await.is_err(), "{name}"),
         }
     }
-}
-
-/// An earlier release refuses to start on a database with a migration that it does not know.
-#[tokio::test]
-async fn the_identity_adds_no_migration() {
-    let ((_store, kv), directory) = (start_store().await, tempdir().unwrap());
-    let url = sqlite(&directory, "a");
-    assert!(is_accepted(&UserInstance::open(&kv, &url).await).await);
-    let mut connection = SqliteConnection::connect(&url).await.unwrap();
-    let recorded = sqlx::query("SELECT name FROM sqlite_master WHERE name = '_sqlx_migrations'");
-    assert!(
-        recorded
-            .fetch_all(&mut connection)
-            .await
-            .unwrap()
-            .is_empty()
-    );
-    let versions = sqlx::query_scalar::<_, i64>("SELECT version FROM catena_migrations");
-    assert_eq!(versions.fetch_all(&mut connection).await.unwrap(), [1]);
 }

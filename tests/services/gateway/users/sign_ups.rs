@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use catena_api::user::{DeleteUserRequest, users_server::Users};
+use catena_api::user::{DeleteUserRequest, PatchUserRequest, users_server::Users};
 use catena_app::data::{Database, values};
 use catena_client::{Kv, request};
 use catena_services::user::UserIds;
@@ -85,7 +85,7 @@ async fn check_restores(kv: &Arc<dyn Kv>, url: &str) {
     }
 }
 
-/// Y11.
+/// Y13.
 async fn check_retries(kv: &Arc<dyn Kv>, url: &str, ids: UserIds) {
     let instances = [open(kv, url, ids).await, open(kv, url, ids).await];
     let [first, second] = &instances;
@@ -102,10 +102,36 @@ async fn check_retries(kv: &Arc<dyn Kv>, url: &str, ids: UserIds) {
         assert_eq!(created, vec![created[0].clone(); 4]);
         assert_eq!(first.list().await.unwrap(), created[..1]);
 
+        let other_request = first.create_with_key("other@example.com", Some(&key)).await;
+        assert!(
+            other_request
+                .unwrap_err()
+                .message()
+                .contains("different request")
+        );
+
+        // A retry does not show what an administrator has changed since.
+        let change = PatchUserRequest {
+            id: created[0].id,
+            age: Some(77),
+            ..PatchUserRequest::default()
+        };
+        first.users.patch(Request::new(change)).await.unwrap();
+        assert_eq!(
+            second.create_with_key(&email, Some(&key)).await.unwrap(),
+            created[0]
+        );
+
         // After a deletion, the same request is a new sign-up.
         let delete = |id| second.users.delete(Request::new(DeleteUserRequest { id }));
         delete(created[0].id).await.unwrap();
-        let again = second.create_with_key(&email, Some(&key)).await.unwrap();
+        let retries = instances
+            .iter()
+            .map(|instance| instance.create_with_key(&email, Some(&key)));
+        let [again, same] = <[_; 2]>::try_from(join_all(retries).await)
+            .unwrap()
+            .map(Result::unwrap);
+        assert_eq!(again, same);
         assert_ne!(again.id, created[0].id);
 
         if !email.is_empty() {

@@ -1,10 +1,11 @@
 //! `/users`: the REST interface of the user service.
 
-use axum::extract::State;
+use axum::{Extension, extract::State};
 use catena_api::user::{
     CreateUserRequest, DeleteUserRequest, GetUserRequest, ListUsersRequest, PatchUserRequest,
     UpdateUserRequest, User,
 };
+use catena_app::Identity;
 use catena_middleware::{
     Success,
     error::{Error, Result},
@@ -42,6 +43,7 @@ impl From<User> for UserBody {
 /// `POST /users`: creates a user.
 pub(super) async fn create(
     State(client): State<UserClient>,
+    caller: Option<Extension<Identity>>,
     headers: HeaderMap,
     Json(body): Json,
 ) -> Result<Success<UserBody>> {
@@ -54,6 +56,10 @@ pub(super) async fn create(
     body.finish()?;
 
     let mut request = Request::new(request);
+    // A service in another process finds the caller in the token.
+    if let Some(Extension(caller)) = caller {
+        request.extensions_mut().insert(caller);
+    }
     if let Some(key) = headers.get(IDEMPOTENCY_KEY) {
         let key = key.as_bytes().try_into().map_err(Error::internal)?;
         request.metadata_mut().insert(IDEMPOTENCY_KEY, key);
