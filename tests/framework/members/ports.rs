@@ -24,8 +24,9 @@ const BAND: u16 = 15;
 static PORTS: Mutex<Ports> = Mutex::new(Ports::new(11_000, 7 * BAND));
 
 /// The ports for `catena up` are above the ephemeral range. There is no room for its default steps
-/// of 10000, so it places the members on consecutive ports.
-static CATENA_UP_PORTS: Mutex<Ports> = Mutex::new(Ports::new(62_400, BAND));
+/// of 10000, so it places the members on consecutive ports. `up` and `dev` select free ports below
+/// 63000 themselves, and the admin port of a gateway above 64035 would be there too.
+static CATENA_UP_PORTS: Mutex<Ports> = Mutex::new(Ports::new(63_000, 10));
 
 /// Returns a port on 127.0.0.1 that is free and that no running test process has returned before.
 pub fn free_port() -> u16 {
