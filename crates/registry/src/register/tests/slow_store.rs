@@ -29,7 +29,11 @@ async fn instance_registers_in_a_slow_store_with_one_lease() {
             ],
             ..RegisterOptions::default()
         };
-        let registering = registry.register_yielding(instance(1), options, "own");
+        let mut labelled = instance(1);
+        labelled
+            .metadata
+            .insert("own".to_owned(), "true".to_owned());
+        let registering = registry.register_yielding(labelled, options, "own");
         let registration = registering.await.unwrap();
         sleep(MINUTE).await;
         assert!(registry.readiness().is_ready(), "{availability:?}");
