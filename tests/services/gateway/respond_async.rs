@@ -27,7 +27,7 @@ const JSON: (&str, &str) = ("content-type", "application/json");
 const ASYNC: (&str, &str) = ("prefer", "respond-async");
 
 /// A route that accepts idempotency keys, because a service declares it.
-static WITH_KEY: DocumentedRoute = DocumentedRoute::new("POST", "/work/once", "work once");
+static WITH_KEY: DocumentedRoute = DocumentedRoute::new("POST", "/once", "run a task once");
 
 struct WorkModule;
 
