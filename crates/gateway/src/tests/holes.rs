@@ -370,6 +370,31 @@ fn block_for_a_host_without_a_site_is_a_hole() {
 }
 
 #[test]
+fn rule_of_any_kind_for_a_misspelt_host_is_a_hole_until_a_route_names_the_host() {
+    let site = json!({"path": "/**", "host": "shop.a.test", "service": "shop"});
+    let for_all_hosts = json!({"path": "/version", "service": "other"});
+    let reserved = json!({"path": "/**", "host": "shp.a.test", "status": 404});
+    for (routes, escape) in [
+        (json!([site]), "GET shop.a.test/admin/x escapes"),
+        (
+            json!([site, for_all_hosts]),
+            "GET shop.a.test/admin/x escapes",
+        ),
+        (json!([site, reserved]), ""),
+    ] {
+        let rules = json!([{"path": "/admin/**", "host": "shp.a.test", "strict": true}]);
+        let [_, policies, access] = as_each_kind(&rules, &routes);
+        for (table, access) in [policies, access] {
+            let found = holes(&table, &access).concat();
+            assert!(
+                found.contains(escape) && found.is_empty() == escape.is_empty(),
+                "{table} {access}: {found}"
+            );
+        }
+    }
+}
+
+#[test]
 fn partial_overlap_is_a_hole_only_for_a_rate_limit() {
     let rules = json!([{"path": "/{app}/login/**", "strict": true}, {"path": "/api/**"}]);
     let [routes, policies, access] = as_each_kind(&rules, &catch_all());

@@ -9,6 +9,7 @@
 //! | `search` | runs all checks |
 //! | `routes` | which route serves a request |
 //! | `other_hosts` | a restricted site that is also served on another host |
+//! | `misspelt_hosts` | a restriction for a host that has no site |
 //! | `detours` | a restricted path of an upstream that another route leads to |
 //! | `upstream_paths` | which paths of a route lead to which paths of its upstream |
 //! | `publication` | refuses a document that adds a hole |

@@ -28,6 +28,10 @@ impl RouteSettings {
             _ => true,
         }
     }
+
+    fn has_error_status(&self) -> bool {
+        matches!(&self.target, Target::Reply(Reply::Text(status, _)) if !status.is_success())
+    }
 }
 
 impl<'a> Routes<'a> {
@@ -42,14 +46,23 @@ impl<'a> Routes<'a> {
         reachable(self.list.matching(requests))
     }
 
-    /// Whether a route has content for a host, or for one of the hosts of a pattern.
-    pub(super) fn has_site(&self, host: &str) -> bool {
+    /// Whether a rule for these paths can be meant for a host, or for one of the hosts of a pattern. That is
+    /// so if the host has a site, if all its paths are blocked, or if a route for more hosts has these paths.
+    pub(super) fn knows_host(&self, host: &str, path: &PathPattern) -> bool {
+        let is_meant = |route: &RouteEntry<'_>| {
+            let has_content = route.rule.has_content();
+            if route.scope().hosts.iter().any(|named| named == host) {
+                has_content || (route.path.is_catch_all() && route.rule.has_error_status())
+            } else {
+                has_content && route.path.intersection(path).is_some()
+            }
+        };
         let everything = PathPattern::catch_all();
-        let has_content = |route: &RouteEntry<'_>| route.rule.has_content();
         let mut for_host = self.list.intersecting(&everything, host).into_iter();
+
         let domain = host.strip_prefix('*');
         let mut named = self.list.hosts().iter();
-        for_host.any(has_content)
+        for_host.any(is_meant)
             || domain
                 .is_some_and(|domain| named.any(|name| *name != host && name.ends_with(domain)))
     }

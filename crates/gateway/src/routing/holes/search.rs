@@ -16,7 +16,6 @@ pub(crate) fn find_holes(tables: &LiveFeatureSettings, access: &AccessRules) -> 
         // A block for all paths only says that its hosts have no site.
         (strict.is_block() && !strict.path.is_catch_all()) || strict.has_target_of(route)
     });
-    find_misspelt_hosts(&routes, &mut holes);
 
     let policies = RuleList::new(&tables.policies.paths);
     holes.append(of_list(&policies, &routes, |_, _| true));
@@ -33,5 +32,6 @@ fn of_list<R: ListedRule>(
     let mut holes = list.holes(routes);
     find_other_hosts(list, routes, is_meant_for, &mut holes);
     find_detours(list, routes, &mut holes);
+    find_misspelt_hosts(list, routes, &mut holes);
     holes
 }
