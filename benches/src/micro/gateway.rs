@@ -6,8 +6,10 @@ use anyhow::{Context, Result, ensure};
 use axum::body::Body;
 use catena_app::{
     App, AuthSource, Keyring, Kv, LogConfig, ProcessState, Settings, auth::Authenticator,
+    balanced_transport,
 };
 use catena_gateway::{LiveFeatures, ServiceRoutes, definition};
+use catena_middleware::Outbound;
 use catena_services::user::{
     UserModule,
     rest::{self, UserClient},
@@ -50,7 +52,8 @@ pub(super) fn gateway(times: u64, needs_token: bool) -> Result<(u64, Duration)> 
 
         let app = App::with_store(kv, Settings::new("gateway"))?;
         let features = LiveFeatures::new(&app);
-        let users = UserClient::remote(app.grpc_client("user")?);
+        let transport = balanced_transport(app.built_in_channel("user")?, &Outbound::default());
+        let users = UserClient::remote(transport);
         let process = ProcessState::new(app.health(), app.metrics(), app.request_metrics());
         let process = process.with_authenticator(authenticator);
         let service = definition(

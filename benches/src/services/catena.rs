@@ -3,8 +3,9 @@
 use std::{net::SocketAddr, path::Path, time::Duration};
 
 use anyhow::Result;
-use catena_app::{App, AuthSource, ConnectionLimits, LogConfig, Settings};
+use catena_app::{App, AuthSource, ConnectionLimits, LogConfig, Settings, balanced_transport};
 use catena_gateway::{LiveFeatureSettings, LiveFeatures, ServiceRoutes, definition};
+use catena_middleware::Outbound;
 use catena_services::user::{
     UserModule,
     rest::{self, UserClient},
@@ -112,7 +113,8 @@ pub(super) async fn serve(directory: &Path, store: &str) -> Result<()> {
 async fn start_gateway(app: App, mode: Mode) -> Result<SocketAddr> {
     let features = LiveFeatures::new(&app);
     features.apply(&mode.settings()?);
-    let users = UserClient::remote(app.grpc_client("user")?);
+    let transport = balanced_transport(app.built_in_channel("user")?, &Outbound::default());
+    let users = UserClient::remote(transport);
     let service = definition(
         ServiceRoutes::new(&[&UserModule], |_| true),
         rest::router(users),

@@ -1,6 +1,9 @@
 //! The clients with which a program calls other services.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
 use catena_config::{ConfigOptions, StoreOptions};
 use catena_middleware::{Outbound, Transport};
@@ -10,12 +13,15 @@ use catena_registry::{
 };
 use catena_upstream::{Caller, Documents, TABLE, Upstreams};
 use futures_util::{Stream, StreamExt, future::ready, stream};
+use http::Request;
+use tonic::body::Body;
+use tower::{ServiceExt, service_fn};
 
 use crate::{
     App, ServiceClient, StartError, UpstreamSettings,
     address::registered_address_and_id,
     balanced_transport,
-    module::built_in::{Selection, TeamSelection},
+    module::built_in::{self, Selection},
 };
 
 /// Which instances a client calls.
@@ -96,45 +102,69 @@ impl App {
     /// The transport for a client that tonic has generated, such as
     /// `GreeterClient::new(transport)`. Otherwise like [`http_client`](Self::http_client).
     pub fn grpc_client(&self, service: &str) -> Result<Transport, StartError> {
-        Ok(balanced_transport(
-            self.channel(service)?,
-            &self.inner.outbound,
-        ))
+        self.grpc_transport(service, &self.inner.outbound)
     }
 
     /// The transport for streaming calls. A call is cancelled on both sides after 30 seconds,
     /// unless `tonic::Request::set_timeout` sets another limit.
     pub fn grpc_stream_client(&self, service: &str) -> Result<Transport, StartError> {
-        Ok(balanced_transport(
-            self.channel(service)?,
-            &Outbound::for_streams(),
-        ))
+        self.grpc_transport(service, &Outbound::for_streams())
+    }
+
+    /// The transport to a service. The method of each call decides between a built-in service and a
+    /// service of the team with the same name.
+    #[doc(hidden)]
+    pub fn grpc_transport(
+        &self,
+        service: &str,
+        outbound: &Outbound,
+    ) -> Result<Transport, StartError> {
+        let of_team = balanced_transport(self.channel(service)?, outbound);
+        let of_catena = Arc::new(OnceLock::new());
+        let app = self.clone();
+        let service = ServiceName::lenient(service)?;
+        let outbound = outbound.clone();
+
+        let call = move |request: Request<Body>| {
+            if !built_in::takes_method(service.as_str(), request.uri().path()) {
+                return of_team.clone().oneshot(request);
+            }
+            let transport = of_catena.get_or_init(|| {
+                let channel = app.channel_to(service.clone(), Targets::BuiltIn);
+                balanced_transport(channel, &outbound)
+            });
+            transport.clone().oneshot(request)
+        };
+        Ok(Transport::new(service_fn(call)))
     }
 
     /// The load-balanced channel to a gRPC service, for calls with other default time limits:
     /// `balanced_transport(app.channel("shop")?, &Outbound::new(limit))`. There is one channel for
-    /// each service, and `/metrics` includes its metrics.
+    /// each service, and `/metrics` includes its metrics. It leaves out a built-in service of that name.
     pub fn channel(&self, service: &str) -> Result<Channel, StartError> {
-        self.channel_to(service, Targets::Registered)
+        Ok(self.channel_to(ServiceName::lenient(service)?, Targets::Registered))
     }
 
     /// Like [`channel`](Self::channel), for a service whose registrations do not say gRPC.
     #[doc(hidden)]
     pub fn assumed_channel(&self, service: &str) -> Result<Channel, StartError> {
-        self.channel_to(service, Targets::Assuming(Scheme::Grpc))
+        Ok(self.channel_to(
+            ServiceName::lenient(service)?,
+            Targets::Assuming(Scheme::Grpc),
+        ))
     }
 
     /// Like [`channel`](Self::channel), for a built-in service. If another service
     /// has the same name, its instances get no calls.
     pub fn built_in_channel(&self, service: &str) -> Result<Channel, StartError> {
-        self.channel_to(service, Targets::BuiltIn)
+        Ok(self.channel_to(ServiceName::lenient(service)?, Targets::BuiltIn))
     }
 
-    fn channel_to(&self, service: &str, targets: Targets) -> Result<Channel, StartError> {
-        let key = (ServiceName::lenient(service)?, targets);
+    fn channel_to(&self, service: ServiceName, targets: Targets) -> Channel {
+        let key = (service, targets);
         let mut channels = self.inner.channels.lock();
         if let Some(known) = channels.0.get(&key) {
-            return Ok(known.clone());
+            return known.clone();
         }
 
         let service = key.0.clone();
@@ -144,7 +174,7 @@ impl App {
         let channel = Channel::new(service, instances, None, options);
         let channel = self.named_channel(&key.0, channel);
         channels.0.insert(key, channel.clone());
-        Ok(channel)
+        channel
     }
 
     /// Changes how calls to other services are balanced and protected, from the next call on. Each
@@ -213,8 +243,7 @@ impl App {
         service: ServiceName,
         targets: Targets,
     ) -> impl Stream<Item = Change> + Send + 'static {
-        let mut built_in = Selection::default();
-        let mut of_team = TeamSelection::default();
+        let mut selection = Selection::default();
         let registry = self.registry();
         // Settings and certificate stay current as long as a client exists, even if the `App` is dropped.
         let upstreams = self.inner.upstreams.clone();
@@ -237,9 +266,9 @@ impl App {
             Watcher::into_stream(watcher)
         })
         .map(move |change| match targets {
-            Targets::Assuming(scheme) => assume(scheme, of_team.apply(change)),
-            Targets::Registered => of_team.apply(change),
-            Targets::BuiltIn => built_in.apply(change),
+            Targets::Assuming(scheme) => assume(scheme, built_in::without_marked(change)),
+            Targets::Registered => built_in::without_marked(change),
+            Targets::BuiltIn => selection.apply(change),
         })
     }
 }

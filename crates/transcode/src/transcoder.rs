@@ -11,7 +11,7 @@ use axum::{
     body::Body,
     response::{IntoResponse, Response},
 };
-use catena_app::{App, balanced_transport};
+use catena_app::{App, balanced_transport, module::built_in};
 use catena_middleware::{
     Outbound, RequestContext,
     error::{Error, Result, reasons},
@@ -38,6 +38,8 @@ struct Shared {
     upstreams: ArcSwap<HashMap<String, Arc<TranscodedService>>>,
     /// The same for routes with [`CallRules::assumes_grpc`].
     assumed_upstreams: ArcSwap<HashMap<String, Arc<TranscodedService>>>,
+    /// The same for the methods of built-in services whose names a team can use too.
+    built_in_upstreams: ArcSwap<HashMap<String, Arc<TranscodedService>>>,
     descriptor_sets: ArcSwap<DescriptorSets>,
 }
 
@@ -49,6 +51,7 @@ impl Transcoder {
                 app: app.clone(),
                 upstreams: ArcSwap::default(),
                 assumed_upstreams: ArcSwap::default(),
+                built_in_upstreams: ArcSwap::default(),
                 descriptor_sets: ArcSwap::default(),
             }),
         }
@@ -69,7 +72,7 @@ impl Transcoder {
     ) -> Result<Response> {
         pass_on_authorization(request.headers());
         let GrpcMethod { service, method } = target;
-        let upstream = self.upstream(service, &request)?;
+        let upstream = self.upstream(service, Some(method), &request)?;
         let mut methods = self.methods(service, &upstream).await?;
         if methods.get(method).is_none() {
             methods = self.read_methods_again(service, &upstream).await?;
@@ -93,7 +96,7 @@ impl Transcoder {
         mut request: Request<Body>,
     ) -> Result<Response> {
         pass_on_authorization(request.headers());
-        let upstream = self.upstream(service, &request)?;
+        let upstream = self.upstream(service, None, &request)?;
         let (http_method, path) = (request.method(), request.uri().path());
         let is_websocket = is_websocket(request.headers());
 
@@ -143,7 +146,8 @@ impl Transcoder {
         pass_on_authorization(request.headers());
         let parameters = route.rule.path.parameters(request.uri().path());
         let parameters = parameters.ok_or_else(|| Error::of(&reasons::ROUTE_NOT_FOUND))?;
-        let upstream = self.upstream(&route.service, &request)?;
+        let method = route.binding.path.path();
+        let upstream = self.upstream(&route.service, Some(method), &request)?;
         upstream.call(&route.binding, &parameters, request).await
     }
 
@@ -173,29 +177,27 @@ impl Transcoder {
         self.shared.descriptor_sets.load().get(service)
     }
 
-    fn upstream(&self, service: &str, request: &Request<Body>) -> Result<Arc<TranscodedService>> {
-        let Shared {
-            app,
-            upstreams,
-            assumed_upstreams,
-            ..
-        } = &*self.shared;
-        let assumes_grpc = CallRules::of(request.extensions()).assumes_grpc;
-        let upstreams = if assumes_grpc {
-            assumed_upstreams
-        } else {
-            upstreams
-        };
+    fn upstream(
+        &self,
+        service: &str,
+        method: Option<&str>,
+        request: &Request<Body>,
+    ) -> Result<Arc<TranscodedService>> {
+        let shared = &*self.shared;
+        let app = &shared.app;
+        let (upstreams, open): (_, fn(&App, &str) -> _) =
+            if CallRules::of(request.extensions()).assumes_grpc {
+                (&shared.assumed_upstreams, App::assumed_channel)
+            } else if method.is_some_and(|method| built_in::takes_method(service, method)) {
+                (&shared.built_in_upstreams, App::built_in_channel)
+            } else {
+                (&shared.upstreams, App::channel)
+            };
         if let Some(upstream) = upstreams.load().get(service) {
             return Ok(upstream.clone());
         }
 
-        let channel = if assumes_grpc {
-            app.assumed_channel(service)
-        } else {
-            app.channel(service)
-        };
-        let channel = channel.map_err(Error::internal)?;
+        let channel = open(app, service).map_err(Error::internal)?;
         let transport = balanced_transport(channel.clone(), &Outbound::without_limit());
         let instances = move || hash_instances(&channel);
         let upstream = TranscodedService::new(service, transport, instances, app.closing());

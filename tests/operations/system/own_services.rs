@@ -150,6 +150,30 @@ async fn namesakes_get_only_their_own_calls(chain: &mut Chain) -> Result<()> {
         );
     }
 
+    // A gateway that has never seen the team's service does not take the built-in one for it.
+    let delete = format!("etcdctl --endpoints {endpoints} del /services/user/theirs");
+    chain.catena(&delete).await?.ok()?;
+    chain.kill("gateway")?;
+    chain.start("gateway")?;
+    chain.gateway.get_until("/users", |_| true).await?;
+    let refusal = chain
+        .catena(&format!("{get} --command-timeout 1s"))
+        .await?
+        .stderr;
+    ensure!(
+        !refusal.is_empty() && !refusal.contains("Unimplemented"),
+        "{refusal}"
+    );
+    let listed = chain.catena("routes").await?.stdout;
+    let route = listed
+        .lines()
+        .find(|line| line.contains("/etcdserverpb.KV/Range"));
+    ensure!(
+        route.is_some_and(|route| route.contains("no instance")),
+        "{listed}"
+    );
+    chain.catena(&put).await?.ok()?;
+
     chain.kill("user")?;
     poll("the gateway knows no built-in instance", async || {
         let response = chain.gateway.request("GET", "/users", "", "").await.ok()?;

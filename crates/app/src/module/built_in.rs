@@ -1,7 +1,8 @@
 //! Tells the instances of a built-in service from those of a team's own service with the same name.
 //!
-//! Teams can use any name that does not begin with `catena-`. The routes of a built-in service then reach only
-//! its own instances, and all other calls reach only those of the team.
+//! Teams can use any name that does not begin with `catena-`. The instances of a built-in service get only the
+//! calls of its own routes, and the calls of methods in Catena's packages. All other calls go to the team's
+//! instances, and fail while there is none.
 
 use std::sync::Arc;
 
@@ -9,6 +10,9 @@ use catena_registry::{Change, Instance, Scheme, Ulid};
 
 /// The label of a built-in service's instances.
 pub const LABEL: &str = "catena-built-in";
+
+/// The beginning of the names of Catena's own gRPC methods.
+pub const PACKAGES: &str = "catena.";
 
 const GRPC: [Scheme; 2] = [Scheme::Grpc, Scheme::Grpcs];
 
@@ -24,7 +28,7 @@ enum Origin {
 
 impl Origin {
     fn of(instance: &Instance) -> Self {
-        if instance.metadata.contains_key(LABEL) {
+        if is_marked(instance) {
             Self::BuiltIn
         } else if instance.epoch != Ulid::NIL && instance.endpoint(&GRPC).is_some() {
             Self::Unlabelled
@@ -34,8 +38,39 @@ impl Origin {
     }
 }
 
+/// Whether a team can give this name to a service of its own.
+fn is_open_to_teams(service: &str) -> bool {
+    !service.starts_with("catena-")
+}
+
+/// Whether an instance belongs to a built-in service whose name a team can use too.
+pub fn is_marked(instance: &Instance) -> bool {
+    instance.metadata.contains_key(LABEL)
+}
+
+/// Whether the calls of a gRPC method, such as `/catena.user.v1.Users/Get`, go to the marked instances.
+pub fn takes_method(service: &str, method: &str) -> bool {
+    method.trim_start_matches('/').starts_with(PACKAGES) && is_open_to_teams(service)
+}
+
+/// The instances of a service that a new caller of this method or path reaches.
+pub fn reached_by<'a>(
+    service: &str,
+    method: &str,
+    instances: &'a [Arc<Instance>],
+) -> Vec<&'a Instance> {
+    let all = instances.iter().map(|instance| &**instance);
+    if takes_method(service, method) {
+        let best = all.clone().map(Origin::of).max();
+        all.filter(|instance| Some(Origin::of(instance)) == best)
+            .collect()
+    } else {
+        all.filter(|instance| !is_marked(instance)).collect()
+    }
+}
+
 pub(crate) fn mark(instance: &mut Instance) {
-    if !instance.service.as_str().starts_with("catena-") {
+    if is_open_to_teams(instance.service.as_str()) {
         instance
             .metadata
             .insert(LABEL.to_owned(), "true".to_owned());
@@ -69,22 +104,11 @@ impl Selection {
     }
 }
 
-/// Leaves out the instances of a built-in service, once a service of the team with the same name has appeared.
-#[derive(Default)]
-pub(crate) struct TeamSelection {
-    /// Keeps calls from moving to the built-in service while the team's one is down.
-    has_namesake: bool,
-}
-
-impl TeamSelection {
-    /// Changes only `all`, which is what a channel reads.
-    pub(crate) fn apply(&mut self, mut change: Change) -> Change {
-        let is_built_in = |instance: &Arc<Instance>| instance.metadata.contains_key(LABEL);
-        self.has_namesake |= !change.all.iter().all(is_built_in);
-        if self.has_namesake && change.all.iter().any(is_built_in) {
-            let of_team = change.all.iter().filter(|instance| !is_built_in(instance));
-            change.all = of_team.cloned().collect();
-        }
-        change
+/// Leaves out the instances of a built-in service. Changes only `all`, which is what a channel reads.
+pub(crate) fn without_marked(mut change: Change) -> Change {
+    if change.all.iter().any(|instance| is_marked(instance)) {
+        let of_team = change.all.iter().filter(|instance| !is_marked(instance));
+        change.all = of_team.cloned().collect();
     }
+    change
 }

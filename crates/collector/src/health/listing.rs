@@ -3,14 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use catena_app::module::built_in;
 use catena_client::pb::KeyValueView;
 use catena_registry::{Endpoint, Status, Ulid};
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 
 use crate::directory::Registered;
 
 /// The name of the gateways in the roster and in the configuration centre.
 pub(super) const GATEWAY: &str = "gateway";
+
+/// Added to the name of a built-in service once a service of the team has run beside it with the same name.
+const BUILT_IN_SUFFIX: &str = ":built-in";
 
 /// The most machines that a key names, so that it rarely changes in a large service.
 const MACHINES_MAX: usize = 5;
@@ -45,6 +49,8 @@ pub(super) struct RosterUpdate {
 struct Instance {
     status: Status,
     machine: String,
+    /// Whether it belongs to a built-in service whose name a team can use too.
+    is_built_in: bool,
     /// Its key and revision. `None` in the layouts of other frameworks.
     stored: Option<(Bytes, i64)>,
 }
@@ -57,6 +63,8 @@ struct NativeValue {
     #[serde(default)]
     version: String,
     endpoints: Vec<Endpoint>,
+    #[serde(default)]
+    metadata: BTreeMap<String, IgnoredAny>,
 }
 
 impl NativeValue {
@@ -105,10 +113,11 @@ impl Service {
         })
     }
 
-    fn add(&mut self, kv: &KeyValueView, status: Status, machine: &str) {
+    fn add(&mut self, kv: &KeyValueView, status: Status, machine: &str, is_built_in: bool) {
         self.instances.push(Instance {
             status,
             machine: machine.to_owned(),
+            is_built_in,
             stored: Some((kv.key.clone(), kv.mod_revision)),
         });
     }
@@ -137,7 +146,8 @@ impl Listing {
                 .first()
                 .map_or("", |endpoint| endpoint.host.as_str());
             let service = services.entry(name.to_owned()).or_default();
-            service.add(&kv, value.status, machine);
+            let is_built_in = value.metadata.contains_key(built_in::LABEL);
+            service.add(&kv, value.status, machine, is_built_in);
             registered.push(value.into_registered(name, id));
         }
 
@@ -146,7 +156,7 @@ impl Listing {
                 .rsplit_once('-')
                 .map_or(id.as_str(), |(host, _port)| host);
             let service = services.entry(GATEWAY.to_owned()).or_default();
-            service.add(kv, Status::Up, machine);
+            service.add(kv, Status::Up, machine, false);
         }
 
         Self {
@@ -156,10 +166,15 @@ impl Listing {
         }
     }
 
+    /// The instances of a built-in service do not count, because they say nothing about a team's service.
     pub(super) fn has_instances(&self, service: &str) -> bool {
-        self.services
-            .get(service)
-            .is_some_and(|service| !service.instances.is_empty())
+        let service = self.services.get(service);
+        service.is_some_and(|service| {
+            service
+                .instances
+                .iter()
+                .any(|instance| !instance.is_built_in)
+        })
     }
 
     /// Adds an instance that discovery has found, unless Catena has registered it.
@@ -183,8 +198,38 @@ impl Listing {
                 Status::Draining
             },
             machine: endpoint.host.clone(),
+            is_built_in: false,
             stored: None,
         });
+    }
+
+    /// Lists a built-in service under a name of its own if a service of the team shares its name, so that
+    /// neither hides an outage of the other. The roster then keeps that name. Call it after all instances
+    /// have been added.
+    pub(super) fn separate_namesakes(&mut self) {
+        let has_built_in = |service: &Service| {
+            service
+                .instances
+                .iter()
+                .any(|instance| instance.is_built_in)
+        };
+        let names = self
+            .services
+            .iter()
+            .filter(|(_, service)| has_built_in(service));
+        let names: Vec<_> = names.map(|(name, _)| name.clone()).collect();
+
+        for name in names {
+            let own_name = format!("{name}{BUILT_IN_SUFFIX}");
+            let is_separate = self.services.contains_key(&own_name);
+            let shared = &mut self.services.entry(name).or_default().instances;
+            if is_separate || shared.iter().any(|instance| !instance.is_built_in) {
+                let built_in = shared
+                    .extract_if(.., |instance| instance.is_built_in)
+                    .collect();
+                self.services.entry(own_name).or_default().instances = built_in;
+            }
+        }
     }
 }
 
@@ -193,6 +238,7 @@ impl Listing {
 pub(super) fn drop_omitted(roster: &mut Keys, omitted: &KeyValueView) {
     let names = String::from_utf8_lossy(&omitted.value);
     roster.retain(|(name, entry)| {
+        let name = name.strip_suffix(BUILT_IN_SUFFIX).unwrap_or(name);
         entry.mod_revision > omitted.mod_revision || !names.split(',').any(|other| other == name)
     });
 }

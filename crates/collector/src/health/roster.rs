@@ -137,6 +137,7 @@ impl Roster {
         if let Some(registry) = &self.other_layouts {
             add_other_layouts(&mut listing, registry).await?;
         }
+        listing.separate_namesakes();
         Ok(listing)
     }
 

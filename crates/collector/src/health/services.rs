@@ -162,6 +162,36 @@ mod tests {
     }
 
     #[test]
+    fn built_in_service_and_its_namesake_do_not_hide_an_outage_of_the_other() {
+        let endpoint: catena_registry::Endpoint = "grpc://m0:80".parse().unwrap();
+        let instance = |id: &str, label: &str| {
+            let value = json!({ "endpoints": [endpoint], "metadata": { label: "true" } });
+            key(&format!("shop/{id}"), &value.to_string())
+        };
+        let ours = instance("a", catena_app::module::built_in::LABEL);
+        let theirs = instance("b", "other");
+
+        let both = ["shop", "shop:built-in"];
+        let cases: [(&[&str], _, _); _] = [
+            (&["shop"], vec![&ours], "shop Ok"),
+            (&["shop"], vec![&ours, &theirs], "shop Ok, shop:built-in Ok"),
+            (&both, vec![&ours], "shop Failure, shop:built-in Ok"),
+            (&both, vec![&theirs], "shop Ok, shop:built-in Failure"),
+        ];
+        for (roster, instances, expected) in cases {
+            let roster = roster.iter().map(|name| key(name, "m0")).collect();
+            let registry = instances.into_iter().cloned().collect();
+            let mut listing = Listing::new(roster, registry, Some(Vec::new()));
+            listing.separate_namesakes();
+
+            let found = checks(Ok(listing));
+            let describe = |check: &Check| format!("{} {:?}", check.subject, check.state);
+            let found: Vec<_> = found.iter().map(describe).collect();
+            assert_eq!(found.join(", "), expected);
+        }
+    }
+
+    #[test]
     fn roster_keeps_the_machines_on_which_a_service_was_last_up() {
         use Status::{Down, Up};
 

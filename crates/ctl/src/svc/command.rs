@@ -214,7 +214,7 @@ fn clash(service: &ServiceName, instances: &[Arc<Instance>]) -> Option<String> {
     (!ids.is_empty()).then(|| {
         format!(
             "warning: the name {service} clashes: these instances are not of the built-in \
-             service: {ids}. Built-in routes do not call them, and all other callers of {service} \
+             service: {ids}. Built-in routes do not call them, and your own routes to {service} \
              reach only them; if you do not need the built-in service, turn it off"
         )
     })

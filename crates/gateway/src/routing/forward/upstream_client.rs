@@ -127,13 +127,16 @@ impl UpstreamClient {
             return Ok(transport.clone());
         }
 
+        let outbound = Outbound::without_limit();
         let channel = match &self.address {
             Address::Service(name, Some(Scheme::Grpc)) => self
                 .app
                 .assumed_channel(name.as_str())
                 .map_err(Error::internal)?,
             Address::Service(name, _) => {
-                self.app.channel(name.as_str()).map_err(Error::internal)?
+                let transport = self.app.grpc_transport(name.as_str(), &outbound);
+                let transport = transport.map_err(Error::internal)?;
+                return Ok(self.grpc.get_or_init(|| transport).clone());
             }
             Address::Url(servers) => {
                 let (service, changes) = external_service(servers)?;
@@ -146,7 +149,7 @@ impl UpstreamClient {
             }
         };
 
-        let transport = balanced_transport(channel, &Outbound::without_limit());
+        let transport = balanced_transport(channel, &outbound);
         Ok(self.grpc.get_or_init(|| transport).clone())
     }
 }

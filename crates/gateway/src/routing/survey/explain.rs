@@ -311,7 +311,7 @@ impl Survey {
         }
         match self.add_rules(request, None, route.grpc_method.as_deref(), explanation) {
             Ok(conditions) => {
-                let state = self.state_of_services(route.service.as_slice()).await;
+                let state = self.state_of_built_in(route.service).await;
                 outcome(
                     state,
                     route.service.unwrap_or("the gateway"),

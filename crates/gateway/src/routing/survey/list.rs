@@ -151,7 +151,7 @@ impl Survey {
         let state = if decision.check_maintenance(&request).is_err() {
             RouteState::Maintenance
         } else {
-            self.state_of_services(route.service.as_slice()).await
+            self.state_of_built_in(route.service).await
         };
 
         let token = self.requirement(request, None, route.grpc_method.as_deref());

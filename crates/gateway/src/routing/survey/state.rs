@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use catena_registry::{Discovery, ServiceName, Status, balance::Selector};
+use catena_app::module::built_in;
+use catena_registry::{Discovery, Instance, ServiceName, Status, balance::Selector};
 
 use super::Survey;
 use crate::routing::{
@@ -53,19 +54,25 @@ impl Survey {
         if let Some(Address::Service(name, _)) =
             route.auth_request().map(|request| &request.address)
         {
-            let state = self.state_of_services(&[name.as_str()]).await;
+            let state = self.state_of_services(&[name.as_str()], "").await;
             if state != RouteState::Serving {
                 return state;
             }
         }
+        let method = match &route.target {
+            Target::Grpc(target) => target.method.as_str(),
+            _ => route.path.as_str(),
+        };
         if let Target::Services(services) = &route.target {
             let selections = services
                 .iter()
                 .map(|it| (it.name.as_str(), it.selector.clone()));
-            return self.state_of_selections(selections.collect()).await;
+            return self.state_of_selections(selections.collect(), method).await;
         }
         if route.folder().is_none() {
-            return self.state_of_services(&route.target.service_names()).await;
+            return self
+                .state_of_services(&route.target.service_names(), method)
+                .await;
         }
 
         match &self.folder_problems {
@@ -77,17 +84,28 @@ impl Survey {
         }
     }
 
-    pub(super) async fn state_of_services(&self, names: &[&str]) -> RouteState {
-        let selections = names.iter().map(|name| (*name, Selector::default()));
-        self.state_of_selections(selections.collect()).await
+    /// The state of a route of a built-in service, or of the gateway itself.
+    pub(super) async fn state_of_built_in(&self, service: Option<&str>) -> RouteState {
+        self.state_of_services(service.as_slice(), built_in::PACKAGES)
+            .await
     }
 
-    /// One selection is enough, because a route passes a request on to its next service.
-    async fn state_of_selections(&self, selections: Vec<(&str, Selector)>) -> RouteState {
+    async fn state_of_services(&self, names: &[&str], method: &str) -> RouteState {
+        let selections = names.iter().map(|name| (*name, Selector::default()));
+        self.state_of_selections(selections.collect(), method).await
+    }
+
+    /// One selection is enough, because a route passes a request on to its next service. `method` is the
+    /// gRPC method or the path that the route calls.
+    async fn state_of_selections(
+        &self,
+        selections: Vec<(&str, Selector)>,
+        method: &str,
+    ) -> RouteState {
         let mut absent = Vec::new();
         let mut failed_lookup = None;
         for (name, selector) in selections {
-            match self.has_instance(name, &selector).await {
+            match self.has_instance(name, &selector, method).await {
                 Ok(true) => return RouteState::Serving,
                 Ok(false) if selector.is_empty() => absent.push(name.to_owned()),
                 Ok(false) => absent.push(format!("{name} with the route's version and labels")),
@@ -102,14 +120,19 @@ impl Survey {
         }
     }
 
-    async fn has_instance(&self, name: &str, selector: &Selector) -> catena_registry::Result<bool> {
+    async fn has_instance(
+        &self,
+        name: &str,
+        selector: &Selector,
+        method: &str,
+    ) -> catena_registry::Result<bool> {
         let found = self
             .registry
             .instances(&ServiceName::lenient(name)?)
             .await?;
-        Ok(found
-            .instances
-            .iter()
-            .any(|instance| instance.status == Status::Up && selector.matches(instance)))
+        let is_selected =
+            |instance: &Instance| instance.status == Status::Up && selector.matches(instance);
+        let reached = built_in::reached_by(name, method, &found.instances);
+        Ok(reached.into_iter().any(is_selected))
     }
 }
