@@ -242,6 +242,7 @@ const WITH_FEATURES: &[(&str, &str)] = &[
     ("services", "catena-app"),
     ("app", "tokio"),
     ("batched-io", "tokio"),
+    ("raft", "tokio"),
     ("benches", "catena"),
     ("benches", "sqlx"),
     ("catena", "sqlx"),

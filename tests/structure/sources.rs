@@ -219,7 +219,9 @@ const DETACHED_TASKS: &[&str] = &[
     "gateway/src/routing/forward/websocket.rs",
     "http-client/src/http1/pool.rs",
     "http-client/src/http2/connection.rs",
-    "raft/src/transport/peer_connection.rs",
+    "raft/src/transport/grpc_session.rs",
+    "raft/src/transport/link/callee.rs",
+    "raft/src/transport/link/caller.rs",
     "raft/src/transport/server.rs",
     // One operation, which must outlive its caller, completes or times out.
     "auth/src/shared_tokens.rs",

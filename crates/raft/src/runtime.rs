@@ -1,9 +1,8 @@
 //! Blocking work and timeouts on [`catena_runtime`], so that they work in a simulation too.
 
-use std::{future::Future, time::Duration};
+use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
 
 use catena_runtime::{Clock, Runtime};
-use futures_util::{FutureExt, future::Either, pin_mut};
 use tokio::sync::oneshot;
 
 /// Runs `work`, which blocks in disk calls, on a thread for blocking work. Never completes if the
@@ -33,10 +32,15 @@ pub(crate) async fn timeout<F: Future>(
     limit: Duration,
     future: F,
 ) -> Option<F::Output> {
-    let sleep = clock.sleep(limit).fuse();
-    pin_mut!(future, sleep);
-    match futures_util::future::select(future, sleep).await {
-        Either::Left((output, _)) => Some(output),
-        Either::Right(((), _)) => None,
-    }
+    let mut future = pin!(future);
+    // Many futures are ready at once, and need no timer.
+    let mut sleep = None;
+    poll_fn(|cx| {
+        if let Poll::Ready(output) = future.as_mut().poll(cx) {
+            return Poll::Ready(Some(output));
+        }
+        let sleep = sleep.get_or_insert_with(|| clock.sleep(limit));
+        sleep.as_mut().poll(cx).map(|()| None)
+    })
+    .await
 }

@@ -6,7 +6,11 @@ use anyhow::{Context, Result, ensure};
 use catena_api::peer::{DiscoverRequest, HelloRequest, door_client::DoorClient};
 use framework::{Client, message::put};
 use prost::Message;
-use tokio::time::timeout;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    time::timeout,
+};
 use tonic::Code;
 
 use crate::{
@@ -30,6 +34,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(client_requests_are_unimplemented),
     case!(foreign_handshakes_are_refused_with_the_reason).members(3),
     case!(calls_without_a_session_are_refused),
+    case!(link_without_a_session_is_closed),
     case!(claimed_lengths_and_endless_bodies_are_not_buffered),
     case!(handshake_flood_is_refused).members(3),
     case!(control_frame_flood_closes_the_connection).members(3),
@@ -166,6 +171,20 @@ async fn calls_without_a_session_are_refused(testbed: &Testbed) -> Result<()> {
             let status = answer.status.context("a status")?;
             ensure!(status.code() == Code::Unauthenticated, "{status:?}");
         }
+    }
+    Ok(())
+}
+
+/// The frame is a call of the method 10, to which a member would answer with its vote.
+async fn link_without_a_session_is_closed(testbed: &Testbed) -> Result<()> {
+    let call = [0, 0, 0, 0, 1, 1, 0, 0, 0, 10, 0, 0, 0, 0, 1, 0, 0];
+    for session in [&b"\0"[..], b"\x200123456789abcdef0123456789abcdef"] {
+        let mut socket = TcpStream::connect(testbed.peer_address()).await?;
+        socket
+            .write_all(&[b"CATENA LINK 1\r\n", session, &call].concat())
+            .await?;
+        let read = timeout(CLOSE_TIMEOUT, socket.read(&mut [0])).await?;
+        ensure!(!matches!(read, Ok(1)), "the member has answered");
     }
     Ok(())
 }

@@ -19,6 +19,9 @@ pub struct HelloResponse {
     pub incarnation: u64,
     #[prost(string, tag = "2")]
     pub session: ::prost::alloc::string::String,
+    /// Whether the member serves links: connections with plain frames, which replace the service Peer.
+    #[prost(bool, tag = "3")]
+    pub has_links: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DiscoverRequest {}

@@ -4,7 +4,7 @@ use std::{error::Error, io::ErrorKind, time::Duration};
 
 use catena_runtime::NetError;
 use catena_tls::{Stream, TlsContext, socket_server_name};
-use futures_util::future::BoxFuture;
+use futures_util::{TryFutureExt, future::BoxFuture};
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use tokio::net::{TcpStream, UnixStream};
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -31,7 +31,9 @@ pub(super) fn dial<'a>(
                 return endpoint.connect_timeout(socket_timeout).connect().await;
             }
             let (url, tls) = (url.to_owned(), tls.clone());
-            let open = move |_: Uri| open_tls(url.clone(), tls.clone(), socket_timeout);
+            let open = move |_: Uri| {
+                open_socket(url.clone(), tls.clone(), socket_timeout).map_ok(TokioIo::new)
+            };
             // The connector ignores this URL, and so does the peer.
             let endpoint = configure(Endpoint::from_static("http://peer"));
             endpoint.connect_with_connector(service_fn(open)).await
@@ -42,24 +44,34 @@ pub(super) fn dial<'a>(
     })
 }
 
-async fn open_tls(
+/// Opens a socket to `url`, and makes the TLS handshake if the URL has TLS.
+pub(super) async fn open_socket(
     url: String,
     tls: TlsContext,
     socket_timeout: Duration,
-) -> Result<TokioIo<Box<dyn Stream>>, BoxError> {
-    let handshake = if let Some(path) = url.strip_prefix("unixs://") {
-        let socket = UnixStream::connect(path).await?;
-        tls.connect(socket_server_name(path), Box::new(socket))
-    } else {
-        let uri: Uri = url.parse()?;
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(socket_timeout));
-        let socket = tcp.oneshot(uri.clone()).await?.into_inner();
-        tls.connect(uri.host().unwrap_or_default(), Box::new(socket))
+) -> Result<Box<dyn Stream>, BoxError> {
+    let uri: Uri;
+    let (socket, server_name): (Box<dyn Stream>, _) = match url.split_once("://") {
+        Some(("unix" | "unixs", path)) => (
+            Box::new(UnixStream::connect(path).await?),
+            socket_server_name(path),
+        ),
+        _ => {
+            uri = url.parse()?;
+            let mut tcp = HttpConnector::new();
+            tcp.enforce_http(false);
+            tcp.set_nodelay(true);
+            tcp.set_connect_timeout(Some(socket_timeout));
+            let socket = tcp.oneshot(uri.clone()).await?.into_inner();
+            (Box::new(socket), uri.host().unwrap_or_default())
+        }
     };
-    Ok(TokioIo::new(handshake.await?))
+
+    if uses_tls(&url) {
+        Ok(tls.connect(server_name, socket).await?)
+    } else {
+        Ok(socket)
+    }
 }
 
 /// Whether a new connection to `url` is refused. If it is accepted, nothing is sent.

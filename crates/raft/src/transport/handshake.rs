@@ -152,6 +152,7 @@ impl Door for HandshakeService {
         Ok(Response::new(HelloResponse {
             incarnation: self.shared.identity.incarnation,
             session,
+            has_links: true,
         }))
     }
 

@@ -1,4 +1,4 @@
-//! The peer transport: gRPC between the members, on the peer port.
+//! The peer transport: the connections between the members, on the peer port.
 //!
 //! - [`Transport`] implements [`catena_runtime::Network`] and serves the calls of the other
 //!   members;
@@ -6,12 +6,15 @@
 //! - [`discover`] asks a running cluster for its members, before this member has an identity;
 //! - [`rejoin`] has the calls with which a member without data founds or rejoins its cluster.
 //!
-//! A connection begins with a handshake. It checks the protocol version, the cluster, both member
-//! ids and the *incarnation* of the data directory. It returns a session id, which every call
-//! carries, so a call that reaches another process is refused. A member that was removed, or has
+//! A connection begins with a handshake over gRPC. It checks the protocol version, the cluster, both member
+//! ids and the *incarnation* of the data directory. It returns a session id, which no other
+//! process accepts. A member that was removed, or has
 //! lost its data, is refused with a text that names the commands to run. The member stops when it
 //! reads this text. Each member makes a handshake with all others, even if Raft does not call them.
 //! After the handshake, the two members compare their histories; see [`crate::Introducer`].
+//!
+//! With the session id, the member then opens a *link*, which carries plain frames (`link`). If the
+//! peer has no links, calls and streams use the gRPC connection instead (`grpc_session`).
 //!
 //! A member connects with TLS if the peer URL has the scheme `https` or `unixs`.
 //!
@@ -22,15 +25,16 @@ mod address_book;
 mod dial;
 mod discovery;
 mod greeting;
+mod grpc_session;
 mod handshake;
 mod incarnations;
 mod level;
+mod link;
 mod network;
 mod peer_connection;
+mod peer_socket;
 pub mod rejoin;
 mod restored;
-mod reused_stream;
-
 mod server;
 mod sessions;
 mod status;
@@ -55,8 +59,7 @@ const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// HTTP/2 window of a connection.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// Interval after which an idle connection is probed. Without an answer within the same time the
-/// connection is closed.
+/// Interval between the pings on a connection. A connection that is silent for two intervals is closed.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
 /// Metadata key of the session id.

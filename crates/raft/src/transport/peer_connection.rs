@@ -11,43 +11,36 @@
 //! after a failure they fail at once with the last error. Any handshake with the peer, in either
 //! direction, ends the pause.
 //!
-//! A peer that has restarted does not know the old session. It refuses the call without processing
-//! it, so the call is repeated after a new handshake.
+//! A call that finds its connection closed was not sent, so it is repeated once on a new connection.
+//! The same holds if a peer has restarted, and refuses the old session of a gRPC connection.
 //!
 //! tonic reconnects by itself, always to the same URL. If the peer has got another URL, the old port
 //! may still accept connections, for example with TLS in place of plain HTTP. So any failure closes
 //! a connection whose URL is outdated.
 
 use std::{
-    pin::Pin,
+    fmt::Display,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
     },
-    task::{Context, Poll},
     time::Duration,
 };
 
 use bytes::Bytes;
-use catena_api::peer::{Frame, HelloRequest, door_client::DoorClient, peer_client::PeerClient};
-use catena_runtime::{Duplex, NetError, STREAM_FRAMES_MAX, watch};
-use futures_util::{Stream, StreamExt};
+use catena_api::peer::{HelloRequest, door_client::DoorClient};
+use catena_runtime::{Duplex, NetError, watch};
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
-use tonic::{
-    Request, Status, Streaming,
-    metadata::{Ascii, MetadataValue},
-    transport::{Channel, Endpoint},
-};
+use tonic::transport::Endpoint;
 
 use super::{
-    CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, KEEPALIVE, METHOD_KEY, PROTOCOL_VERSION, SESSION_KEY,
-    STREAM_WINDOW_BYTES,
-    dial::{dial, uses_tls},
+    CONNECTION_WINDOW_BYTES, KEEPALIVE, PROTOCOL_VERSION, STREAM_WINDOW_BYTES,
+    dial::{dial, open_socket, uses_tls},
+    grpc_session::GrpcSession,
     incarnations::IncarnationCheck,
+    link::Link,
     network::TransportShared,
-    reused_stream::ReusedStreams,
-    status::{from_status, is_unknown_session},
+    status::from_status,
 };
 use crate::{CUSTOM_METHOD_MIN, runtime::timeout, wire::method};
 
@@ -55,7 +48,7 @@ use crate::{CUSTOM_METHOD_MIN, runtime::timeout, wire::method};
 const SOCKET_MAX: Duration = Duration::from_secs(1);
 
 /// Longest time to connect to one URL, including the handshake and the reports.
-const CONNECT_MAX: Duration = Duration::from_millis(1500);
+const CONNECT_MAX: Duration = Duration::from_secs(2);
 
 /// The same with TLS, which needs more round trips. The peer may also resolve the names in the
 /// certificate of this member.
@@ -105,10 +98,14 @@ impl TrafficClass {
 /// An open connection with a session.
 struct OpenConnection {
     url: String,
-    client: PeerClient<Channel>,
-    session: MetadataValue<Ascii>,
-    streams: ReusedStreams,
+    carrier: Carrier,
     silent_calls: AtomicU32,
+}
+
+/// What carries the calls and streams of a connection.
+enum Carrier {
+    Link(Link),
+    Grpc(Box<GrpcSession>),
 }
 
 #[derive(Clone)]
@@ -183,31 +180,28 @@ impl PeerConnection {
     }
 
     async fn request(&self, method: u32, body: Bytes, limit: Duration) -> Result<Bytes, NetError> {
-        let clock = self.inner.shared.runtime.clock.clone();
+        let clock = self.inner.shared.runtime.clock.as_ref();
         let deadline = clock.now() + limit;
         let left = || deadline.saturating_sub(clock.now());
-        let mut has_new_session = false;
+        let mut may_repeat = true;
         loop {
-            let connected = timeout(clock.as_ref(), left(), self.connected()).await;
+            let connected = timeout(clock, left(), self.connected()).await;
             let connection = connected
                 .unwrap_or_else(|| Err(NetError::Unreachable("still connecting".to_owned())))?;
-            let call = connection.call(Frame {
-                method,
-                body: body.clone(),
-            });
+            let limit = left();
+            let call = connection.call(method, body.clone(), limit);
 
-            match timeout(clock.as_ref(), left(), call).await {
+            match timeout(clock, limit, call).await {
                 Some(Ok(answer)) => {
                     connection.silent_calls.store(0, Ordering::Relaxed);
                     return Ok(answer);
                 }
-                Some(Err(status)) => {
-                    let error = self.call_failed(&connection, &status);
-                    if is_unknown_session(&status) && !std::mem::replace(&mut has_new_session, true)
-                    {
-                        continue;
+                Some(Err(error)) => {
+                    self.call_failed(&connection, &error);
+                    if !(may_repeat && matches!(error, NetError::Unreachable(_))) {
+                        return Err(error);
                     }
-                    return Err(error);
+                    may_repeat = false;
                 }
                 None => {
                     let silent = connection.silent_calls.fetch_add(1, Ordering::Relaxed) + 1;
@@ -222,38 +216,27 @@ impl PeerConnection {
 
     /// Opens a stream.
     pub(super) async fn stream(&self, method: u32) -> Result<Duplex, NetError> {
-        let mut has_new_session = false;
+        let mut may_repeat = true;
         loop {
             let connection = self.connected().await?;
-            let (tx, frames) = mpsc::channel::<Bytes>(STREAM_FRAMES_MAX);
-            let peer = self.inner.clone();
-            let mut request = connection.request(OutgoingFrames { frames, peer });
-            request
-                .metadata_mut()
-                .insert(METHOD_KEY, MetadataValue::from(method));
-
-            match connection.client.clone().stream(request).await {
-                Ok(answers) => {
-                    let (to_caller, rx) = mpsc::channel(STREAM_FRAMES_MAX);
-                    // Ends when either side drops the stream.
-                    tokio::spawn(forward(answers.into_inner(), to_caller, self.inner.clone()));
-                    return Ok(Duplex { tx, rx });
-                }
-                Err(status) => {
-                    let error = self.call_failed(&connection, &status);
-                    if is_unknown_session(&status) && !std::mem::replace(&mut has_new_session, true)
-                    {
-                        continue;
-                    }
-                    self.inner.shared.observer.peer_failed(self.inner.to);
-                    return Err(error);
-                }
+            let error = match connection.stream(method).await {
+                Ok(stream) => return Ok(stream),
+                Err(error) => error,
+            };
+            self.call_failed(&connection, &error);
+            if !(may_repeat && matches!(error, NetError::Unreachable(_))) {
+                self.inner.shared.observer.peer_failed(self.inner.to);
+                return Err(error);
             }
+            may_repeat = false;
         }
     }
 
     /// Returns the open connection, or establishes one.
     async fn connected(&self) -> Result<Arc<OpenConnection>, NetError> {
+        if let State::Connected(connection) = &*self.inner.state.borrow() {
+            return Ok(connection.clone());
+        }
         let mut state = self.inner.state.subscribe();
         loop {
             let now = state.borrow_and_update().clone();
@@ -304,15 +287,13 @@ impl PeerConnection {
     }
 
     /// Handles the failure of a call on this connection.
-    fn call_failed(&self, connection: &Arc<OpenConnection>, status: &Status) -> NetError {
-        let error = from_status(status);
+    fn call_failed(&self, connection: &Arc<OpenConnection>, error: &NetError) {
         // The connection is closed or the session is unknown, so further calls would fail too.
         let is_unreachable = matches!(error, NetError::Unreachable(_));
         let urls = self.inner.shared.addresses.urls(self.inner.to);
         if is_unreachable || !urls.contains(&connection.url) {
             self.disconnect(connection, error.clone());
         }
-        error
     }
 
     fn disconnect(&self, connection: &Arc<OpenConnection>, error: NetError) {
@@ -334,24 +315,19 @@ impl PeerConnection {
 }
 
 impl OpenConnection {
-    async fn call(&self, frame: Frame) -> Result<Bytes, Status> {
-        if let Some(answer) = self
-            .streams
-            .call(&self.client, &self.session, frame.clone())
-            .await
-        {
-            return Ok(answer);
+    async fn call(&self, method: u32, body: Bytes, limit: Duration) -> Result<Bytes, NetError> {
+        match &self.carrier {
+            Carrier::Link(link) => link.call(method, body, limit).await,
+            // Boxed to keep the future of every call small.
+            Carrier::Grpc(session) => Box::pin(session.call(method, body)).await,
         }
-        let answer = self.client.clone().call(self.request(frame)).await?;
-        Ok(answer.into_inner().body)
     }
 
-    fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        request
-            .metadata_mut()
-            .insert(SESSION_KEY, self.session.clone());
-        request
+    async fn stream(&self, method: u32) -> Result<Duplex, NetError> {
+        match &self.carrier {
+            Carrier::Link(link) => link.stream(method).await,
+            Carrier::Grpc(session) => session.stream(method).await,
+        }
     }
 }
 
@@ -442,20 +418,41 @@ impl Inner {
             answer => answer?.into_inner(),
         };
 
-        let session = MetadataValue::try_from(answer.session)
-            .map_err(|_| NetError::Refused("peer returned an invalid session id".to_owned()))?;
-        let client = PeerClient::new(channel)
-            .max_decoding_message_size(FRAME_BYTES_MAX)
-            .max_encoding_message_size(FRAME_BYTES_MAX);
+        let carrier = if answer.has_links {
+            drop(channel);
+            Carrier::Link(self.open_link(url, &answer.session).await?)
+        } else {
+            let observer = self.shared.observer.clone();
+            Carrier::Grpc(Box::new(GrpcSession::new(
+                channel,
+                &answer.session,
+                self.to,
+                observer,
+            )?))
+        };
         let connection = OpenConnection {
             url: url.to_owned(),
-            client,
-            session,
-            streams: ReusedStreams::default(),
+            carrier,
             silent_calls: AtomicU32::new(0),
         };
         self.check_peer(&connection, answer.incarnation).await?;
         Ok(connection)
+    }
+
+    async fn open_link(&self, url: &str, session: &str) -> Result<Link, NetError> {
+        let unreachable = |error: &dyn Display| NetError::Unreachable(format!("{url}: {error}"));
+        let socket = open_socket(url.to_owned(), self.shared.tls.clone(), SOCKET_MAX).await;
+        let socket = socket.map_err(|error| unreachable(&error))?;
+
+        let clock = self.shared.runtime.clock.clone();
+        let link = Link::open(
+            socket,
+            session,
+            self.to,
+            clock,
+            self.shared.observer.clone(),
+        );
+        link.await.map_err(|error| unreachable(&error))
     }
 
     /// Refuses a peer that has another history, or has lost its data. Otherwise it could receive
@@ -467,9 +464,9 @@ impl Inner {
     ) -> Result<(), NetError> {
         let check = self.shared.incarnations.check(self.to, incarnation);
         let call = |method, body| async move {
-            let answer = connection.call(Frame { method, body }).await;
+            let answer = connection.call(method, body, CONNECT_TLS_MAX).await;
             // The call that waits for this connection has certainly not been sent.
-            answer.map_err(|status| match from_status(&status) {
+            answer.map_err(|error| match error {
                 refused @ NetError::Refused(_) => refused,
                 error => NetError::Unreachable(error.to_string()),
             })
@@ -491,52 +488,6 @@ impl Inner {
                 let recorded = self.shared.record_incarnation(self.to, incarnation).await;
                 recorded.map_err(|status| NetError::Unreachable(status.message().to_owned()))
             }
-        }
-    }
-}
-
-/// The outgoing frames of a stream, reported to the observer.
-struct OutgoingFrames {
-    frames: mpsc::Receiver<Bytes>,
-    peer: Arc<Inner>,
-}
-
-impl Stream for OutgoingFrames {
-    type Item = Frame;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Frame>> {
-        let body = std::task::ready!(self.frames.poll_recv(cx));
-        Poll::Ready(body.map(|body| {
-            self.peer
-                .shared
-                .observer
-                .peer_sent(self.peer.to, body.len());
-            Frame { method: 0, body }
-        }))
-    }
-}
-
-/// Passes the frames of a stream to its receiver. An error is the last item.
-async fn forward(
-    mut answers: Streaming<Frame>,
-    to_caller: mpsc::Sender<Result<Bytes, NetError>>,
-    peer: Arc<Inner>,
-) {
-    while let Some(answer) = answers.next().await {
-        let is_last = answer.is_err();
-        match &answer {
-            Ok(frame) => peer
-                .shared
-                .observer
-                .peer_received(peer.to, frame.body.len()),
-            Err(_) => peer.shared.observer.peer_failed(peer.to),
-        }
-
-        let answer = answer
-            .map(|frame| frame.body)
-            .map_err(|status| from_status(&status));
-        if to_caller.send(answer).await.is_err() || is_last {
-            return;
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The server side of the transport.
 
-use std::{io, pin::Pin, sync::Arc};
+use std::{future::ready, io, pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use catena_api::peer::{
@@ -13,6 +13,7 @@ use futures_util::{Stream, StreamExt};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::mpsc,
+    task::JoinSet,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
@@ -22,13 +23,11 @@ use tonic::{
 
 use super::{
     CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, KEEPALIVE, METHOD_KEY, SESSION_KEY,
-    STREAM_WINDOW_BYTES, Transport,
-    handshake::HandshakeService,
-    rejoin::RejoinService,
-    sessions::Sessions,
-    status::{from_status, to_status},
+    STREAM_WINDOW_BYTES, Transport, grpc_session::forward, handshake::HandshakeService, link,
+    network::TransportShared, peer_socket::PeerSocket, rejoin::RejoinService, sessions::Sessions,
+    status::to_status,
 };
-use crate::{Node, Observer, wire::method};
+use crate::{Node, Observer, runtime::timeout, wire::method};
 
 /// Largest handshake message: it has a few numbers.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
@@ -53,7 +52,7 @@ struct Caller(u64);
 impl Transport {
     /// Serves the other members on the connections in `incoming`, until the member stops or the
     /// future is dropped. If other hosts can connect, the caller must limit the number of
-    /// connections and everything that is not a gRPC call.
+    /// connections, and the time until their first byte.
     pub async fn serve<S: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static>(
         self: Arc<Self>,
         incoming: impl Stream<Item = io::Result<S>>,
@@ -66,6 +65,8 @@ impl Transport {
             sessions: sessions.clone(),
             node: node.clone(),
         };
+
+        let incoming = self.without_links(incoming, sessions.clone(), node.clone());
 
         let peers = PeerServer::new(PeerRpcService {
             node: node.clone(),
@@ -98,6 +99,64 @@ impl Transport {
             .add_service(peers)
             .serve_with_incoming_shutdown(incoming, stopped)
             .await
+    }
+
+    /// Serves the links among these connections, as long as the returned stream of the others exists.
+    fn without_links<
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        I: Stream<Item = io::Result<S>>,
+    >(
+        &self,
+        incoming: I,
+        sessions: Arc<Sessions>,
+        node: Node,
+    ) -> impl Stream<Item = io::Result<PeerSocket<S>>> + use<S, I> {
+        let sockets = incoming.map(|accepted| async { PeerSocket::new(accepted?).await });
+        let shared = self.shared.clone();
+        let mut links = JoinSet::new();
+        sockets
+            .buffer_unordered(usize::MAX)
+            .filter_map(move |socket| {
+                while links.try_join_next().is_some() {}
+                ready(match socket {
+                    Ok(socket) if socket.is_link() => {
+                        links.spawn(serve_link(
+                            Box::new(socket),
+                            shared.clone(),
+                            sessions.clone(),
+                            node.clone(),
+                        ));
+                        None
+                    }
+                    Ok(socket) => Some(Ok(socket)),
+                    // Such as a connection that only tests whether the port is open.
+                    Err(_) => None,
+                })
+            })
+    }
+}
+
+/// Serves a link until it ends or the member stops. A link with an unknown session is closed.
+async fn serve_link(
+    mut socket: Box<dyn catena_tls::Stream>,
+    shared: Arc<TransportShared>,
+    sessions: Arc<Sessions>,
+    node: Node,
+) {
+    let clock = &shared.runtime.clock;
+    let serve = async {
+        let session = timeout(clock.as_ref(), KEEPALIVE, link::read_session(&mut socket)).await;
+        let from = sessions.caller(&session?.ok()?)?;
+        let service = node.service();
+        link::serve(socket, from, service.as_ref(), clock, &shared.observer)
+            .await
+            .err()
+    };
+
+    tokio::select! {
+        biased;
+        error = serve => tracing::debug!(?error, "connection of a peer ended"),
+        _ = node.stopped() => {}
     }
 }
 
@@ -187,12 +246,12 @@ impl Peer for PeerRpcService {
         let (frames, rx) = mpsc::channel(STREAM_FRAMES_MAX);
         // Both tasks end with the stream: the first when the caller drops it, the second when the
         // service has finished.
-        let frames = IncomingFrames {
+        tokio::spawn(forward(
+            request.into_inner(),
+            frames,
             from,
-            observer: self.observer.clone(),
-            to_service: frames,
-        };
-        tokio::spawn(frames.forward(request.into_inner()));
+            self.observer.clone(),
+        ));
         tokio::spawn(self.service.stream(from, method, Duplex { tx, rx }));
 
         let observer = self.observer.clone();
@@ -201,29 +260,5 @@ impl Peer for PeerRpcService {
             Ok(Frame { method: 0, body })
         });
         Ok(Response::new(Box::pin(answers)))
-    }
-}
-
-/// The incoming frames of a stream, reported to the observer.
-struct IncomingFrames {
-    from: u64,
-    observer: Arc<dyn Observer>,
-    to_service: mpsc::Sender<Result<Bytes, catena_runtime::NetError>>,
-}
-
-impl IncomingFrames {
-    async fn forward(self, mut frames: Streaming<Frame>) {
-        while let Some(frame) = frames.next().await {
-            let is_last = frame.is_err();
-            let frame = frame
-                .map(|frame| frame.body)
-                .map_err(|status| from_status(&status));
-            if let Ok(body) = &frame {
-                self.observer.peer_received(self.from, body.len());
-            }
-            if self.to_service.send(frame).await.is_err() || is_last {
-                return;
-            }
-        }
     }
 }

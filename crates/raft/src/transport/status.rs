@@ -22,17 +22,13 @@ pub(super) fn from_status(status: &Status) -> NetError {
         Code::DeadlineExceeded | Code::Cancelled => NetError::Timeout,
         // A member that waits for its data has taken over the port.
         Code::Unimplemented => NetError::Unreachable("the member is not running".to_owned()),
-        _ if is_unknown_session(status) => NetError::Unreachable(status.message().to_owned()),
+        // The session is unknown, so the request was not processed.
+        Code::Unauthenticated => NetError::Unreachable(status.message().to_owned()),
         Code::Unavailable if is_connect_error(status) => {
             NetError::Unreachable(status.message().to_owned())
         }
         _ => NetError::Lost(status.message().to_owned()),
     }
-}
-
-/// Whether the session is unknown. The request was not processed then.
-pub(super) fn is_unknown_session(status: &Status) -> bool {
-    status.code() == Code::Unauthenticated
 }
 
 /// Whether there was no connection, so that nothing was sent.
