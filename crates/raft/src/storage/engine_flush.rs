@@ -16,16 +16,24 @@ use crate::{
     wire::DecodeError,
 };
 
-/// How long applied state may wait for more before it is flushed, like etcd's
-/// backend-batch-interval.
-const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
+/// How long applied state waits for more before it is flushed, like etcd's backend-batch-interval.
+const FLUSH_DELAY: Duration = Duration::from_millis(100);
+
+/// The shortest time between two flushes of few bytes. The log makes writes durable, so a later flush only
+/// costs memory, and time after a crash.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The most keys whose compaction a write waits for.
 const KEYS_PER_LOCK: usize = 32;
 
-/// Applied bytes that are flushed without further delay. This is far below the limit at which
-/// entries wait for the engine.
-const FLUSH_BYTES: usize = 8 << 20;
+/// Applied bytes that are flushed without further delay. With one more entry, they still fit into
+/// redb's write buffer.
+const FLUSH_BYTES: usize = 2 << 20;
+
+/// Whether the applied state must be flushed without further delay.
+pub(super) fn is_urgent(store: &Store) -> bool {
+    store.pending_bytes() >= FLUSH_BYTES || store.is_compacting()
+}
 
 /// What the engine holds after its last flush.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,6 +78,7 @@ pub(crate) enum EngineRequest {
 /// Flushes applied state with a short delay, compacts the store between flushes, and serves
 /// requests.
 pub(super) async fn run(applier: Arc<EntryApplier>, mut queue: mpsc::Receiver<EngineRequest>) {
+    let mut next_flush_at = Duration::ZERO;
     loop {
         tokio::select! {
             biased;
@@ -85,7 +94,10 @@ pub(super) async fn run(applier: Arc<EntryApplier>, mut queue: mpsc::Receiver<En
                 }
                 None => return,
             },
-            () = applier.applied.notified() => applier.flush_soon(&queue).await,
+            () = applier.applied.notified() => {
+                applier.flush_soon(next_flush_at, &queue).await;
+                next_flush_at = applier.runtime.clock.now() + FLUSH_INTERVAL;
+            }
         }
     }
 }
@@ -112,18 +124,16 @@ fn answer(done: oneshot::Sender<io::Result<()>>, result: io::Result<()>) {
 }
 
 impl EntryApplier {
-    /// Lets a batch grow for up to [`FLUSH_INTERVAL`], then flushes it. Errors stop the member.
-    async fn flush_soon(&self, queue: &mpsc::Receiver<EngineRequest>) {
+    /// Lets a batch grow for [`FLUSH_DELAY`], and at least until `earliest`, then flushes it. Errors stop
+    /// the member.
+    async fn flush_soon(&self, earliest: Duration, queue: &mpsc::Receiver<EngineRequest>) {
         let clock = self.runtime.clock.as_ref();
-        let deadline = clock.now() + FLUSH_INTERVAL;
-        let can_wait =
-            |store: &Store| store.pending_bytes() < FLUSH_BYTES && !store.is_compacting();
-        while can_wait(&self.store.lock()) && queue.is_empty() {
+        let deadline = earliest.max(clock.now() + FLUSH_DELAY);
+        while !is_urgent(&self.store.lock()) && queue.is_empty() {
             let left = deadline.saturating_sub(clock.now());
-            if left.is_zero()
-                || timeout(clock, left, self.applied.notified())
-                    .await
-                    .is_none()
+            if timeout(clock, left, self.flush_urgent.notified())
+                .await
+                .is_none()
             {
                 break;
             }
@@ -169,7 +179,7 @@ impl EntryApplier {
         next_slice_at: &mut Duration,
     ) -> io::Result<bool> {
         let clock = self.runtime.clock.as_ref();
-        let flush_at = clock.now() + FLUSH_INTERVAL;
+        let flush_at = clock.now() + FLUSH_DELAY;
         let mut share_of_flush = 0.0;
         loop {
             // A long pause must delay neither flushes nor the shutdown.
@@ -223,6 +233,7 @@ impl EntryApplier {
         let _awaited = FlagGuard::set(&self.is_compaction_awaited);
         // After a restart or an installed snapshot, a compaction continues with the next flush.
         self.applied.notify_one();
+        self.flush_urgent.notify_one();
         self.reader.compaction_done(self.reader.compacted()).await;
     }
 

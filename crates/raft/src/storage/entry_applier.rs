@@ -57,6 +57,8 @@ pub(crate) struct EntryApplier {
     pub(super) engine_requests: mpsc::Sender<EngineRequest>,
     /// Signals that an entry was applied.
     pub(super) applied: Notify,
+    /// Signals that a delayed flush may have to begin at once.
+    pub(super) flush_urgent: Notify,
     /// Signals that a batch was flushed to the engine.
     pub(super) engine_flushed: Notify,
     pub(super) durable: watch::Sender<DurableState>,
@@ -136,6 +138,7 @@ impl EntryApplier {
             addresses: parts.addresses,
             engine_requests,
             applied: Notify::new(),
+            flush_urgent: Notify::new(),
             engine_flushed: Notify::new(),
             durable: watch::Sender::new(durable),
             meter: Mutex::new(parts.meter),
@@ -248,6 +251,7 @@ impl EntryApplier {
             .send(request)
             .await
             .map_err(|_| closed())?;
+        self.flush_urgent.notify_one();
         answer.await.map_err(|_| closed())?
     }
 
@@ -314,6 +318,9 @@ impl EntryApplier {
 
         self.observe(entry);
         self.applied.notify_one();
+        if engine_flush::is_urgent(&self.store.lock()) {
+            self.flush_urgent.notify_one();
+        }
         if members_change || entry.payload.membership.is_some() {
             self.update_addresses();
             self.members_version.send_modify(|version| *version += 1);
