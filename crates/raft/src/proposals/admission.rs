@@ -51,6 +51,11 @@ impl Admission {
         has_room.then_some(permit)
     }
 
+    /// The bytes of the proposals without an answer.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
     /// Records how long the oldest proposal of a batch has waited.
     pub(super) fn record_delay(&self, delay: Duration) {
         let millis = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);

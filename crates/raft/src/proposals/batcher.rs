@@ -34,8 +34,12 @@ const SECOND_BATCH_DELAY: Duration = Duration::from_millis(5);
 /// beyond.
 pub(super) const BATCH_PROPOSALS_MAX: usize = 512;
 
-/// Maximum number of bytes in a batch, unless a single command is larger.
-const BATCH_BYTES_MAX: usize = 256 << 10;
+/// A batch may have this many bytes however short the queue is.
+const BATCH_BYTES_MIN: usize = 256 << 10;
+
+/// Maximum number of bytes in a batch, unless a single command is larger. The batches in flight then
+/// equal what a leader sends to a follower without an answer.
+const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// Largest difference between the deadlines of two proposals in one batch. A batch waits until the
 /// deadline of its last proposal, so its first proposal may be answered this much after its own
@@ -166,7 +170,7 @@ impl Batcher {
 
     fn take_batch(&mut self) -> Vec<Proposal> {
         self.record_delay();
-        let count = next_batch_len(&self.waiting);
+        let count = next_batch_len(&self.waiting, self.admission.bytes());
         self.waiting.drain(..count).collect()
     }
 
@@ -259,7 +263,11 @@ impl Batcher {
 }
 
 /// How many of the waiting proposals, oldest first, go into the next batch.
-fn next_batch_len(waiting: &VecDeque<Proposal>) -> usize {
+///
+/// A batch grows with the `unanswered_bytes` of all proposals. Otherwise, a disk with slow syncs would
+/// limit the bytes per second.
+fn next_batch_len(waiting: &VecDeque<Proposal>, unanswered_bytes: usize) -> usize {
+    let bytes_max = (unanswered_bytes / IN_FLIGHT_MAX).clamp(BATCH_BYTES_MIN, BATCH_BYTES_MAX);
     let Some(oldest) = waiting.front() else {
         return 0;
     };
@@ -270,7 +278,7 @@ fn next_batch_len(waiting: &VecDeque<Proposal>) -> usize {
             let is_first = bytes == 0;
             bytes += proposal.command.len();
             let is_close = proposal.deadline <= oldest.deadline + DEADLINE_SPREAD_MAX;
-            is_first || bytes <= BATCH_BYTES_MAX && is_close
+            is_first || bytes <= bytes_max && is_close
         })
         .count()
 }
@@ -293,13 +301,25 @@ mod tests {
         }
     }
 
+    /// A9.
+    #[test]
+    fn batch_grows_with_the_queue() {
+        for (waiting, expected) in [(3, 2), (20, 10), (400, 41)] {
+            let queue = (0..waiting).map(|_| proposal(100_000, Duration::ZERO));
+            assert_eq!(
+                next_batch_len(&queue.collect(), waiting * 100_000),
+                expected
+            );
+        }
+    }
+
     #[test]
     fn batch_is_bounded_in_count_bytes_and_age() {
         let batch_len = |proposals: &[(usize, u64)]| {
             let proposals = proposals.iter();
             let of =
                 |(bytes, millis): &(usize, u64)| proposal(*bytes, Duration::from_millis(*millis));
-            next_batch_len(&proposals.map(of).collect())
+            next_batch_len(&proposals.map(of).collect(), 0)
         };
         assert_eq!(batch_len(&[]), 0);
         assert_eq!(
@@ -308,11 +328,11 @@ mod tests {
         );
 
         assert_eq!(
-            batch_len(&[(BATCH_BYTES_MAX + 1, 0), (8, 0)]),
+            batch_len(&[(BATCH_BYTES_MIN + 1, 0), (8, 0)]),
             1,
             "a command above the limit is sent alone"
         );
-        assert_eq!(batch_len(&[(BATCH_BYTES_MAX, 0), (8, 0)]), 1);
+        assert_eq!(batch_len(&[(BATCH_BYTES_MIN, 0), (8, 0)]), 1);
         assert_eq!(
             batch_len(&[(8, 0), (8, 500), (8, 501), (8, 502)]),
             2,
