@@ -16,6 +16,7 @@ use crate::{
     members::{self, id, level, replacement},
     proposals::{self, ProposalQueue},
     read_index::{self, ReadIndexQueue, ThreadReadQueue},
+    runtime::timeout,
     types::{TokioTypeConfig, TypeConfig},
     wire::MemberRequest,
 };
@@ -178,6 +179,19 @@ impl Node {
             .reads
             .ensure_linearizable(&self.inner.shared)
             .await
+    }
+
+    /// Waits for at most `limit` until the local store has applied the entries that the local log has now.
+    /// On a leader, these include all entries that any member has applied. It sends no message.
+    pub async fn wait_for_appended(&self, limit: Duration) {
+        let shared = &self.inner.shared;
+        // A single member has answered only the entries that it has applied.
+        if let (_, Some(last)) = shared.applier.wal.bounds()
+            && shared.single_member_term().is_none()
+        {
+            let applied = self.reader().wait_applied(last);
+            timeout(shared.runtime.clock.as_ref(), limit, applied).await;
+        }
     }
 
     /// Creates a queue for the reads of one thread. The returned future serves it; run it on that

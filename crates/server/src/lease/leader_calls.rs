@@ -32,7 +32,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay before a renewal is tried again while the lease is being revoked or checkpointed.
 const PENDING_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long an answer waits for the leader's store to apply the committed entries.
+/// How long an answer waits for the leader's store to apply the entries in its log.
 const APPLY_WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// The TTL of each renewed lease in seconds; 0 if the lease does not exist.
@@ -165,11 +165,7 @@ impl Server {
     /// applied it. The wait is limited, because a store that stalls must not cost clients their
     /// leases.
     async fn wait_for_committed_revocations(&self) {
-        tokio::select! {
-            biased;
-            _ = self.node.ensure_linearizable() => {}
-            () = self.runtime.clock.sleep(APPLY_WAIT_MAX) => {}
-        }
+        self.node.wait_for_appended(APPLY_WAIT_MAX).await;
     }
 
     /// Clears the checkpoints of these leases in one command.
