@@ -39,6 +39,7 @@ pub(crate) async fn run(shared: Arc<Shared>, queue: PendingReads) {
 pub(super) async fn run_rounds(shared: Arc<Shared>, mut queue: PendingReads, source: IndexSource) {
     let mut waiting = VecDeque::new();
     let (mut probe, mut batch_delay) = (SinglePeerProbe::default(), BatchDelay::default());
+    let mut is_busy = false;
     loop {
         if waiting.is_empty() {
             match queue.receiver.recv().await {
@@ -47,8 +48,11 @@ pub(super) async fn run_rounds(shared: Arc<Shared>, mut queue: PendingReads, sou
             }
         }
 
-        // Reads that other tasks send in the same turn of the runtime share this round.
-        tokio::task::yield_now().await;
+        // Reads that other tasks send in the same turn of the runtime share this round. The turn costs a
+        // system call, so a member with one read at a time saves it.
+        if is_busy {
+            tokio::task::yield_now().await;
+        }
         queue.drain_into(&mut waiting);
 
         if batch_delay.poll_delay(waiting.len(), shared.now()) {
@@ -73,6 +77,7 @@ pub(super) async fn run_rounds(shared: Arc<Shared>, mut queue: PendingReads, sou
         waiting = answer(&shared, waiting, result);
 
         let (answered, queued) = (reads - waiting.len(), queue.receiver.len());
+        is_busy = reads + queued > 1;
         batch_delay.batch_done(answered, waiting.len() + queued, shared.now());
         if !waiting.is_empty() {
             shared.wait_for_leader_change(RETRY_PAUSE).await;

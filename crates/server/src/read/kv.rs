@@ -3,7 +3,10 @@
 use catena_api::etcd::etcdserverpb as pb;
 use catena_store::{Operation, ReadMeter, Reader};
 
-use super::respond::{Read, ReadResult};
+use super::{
+    CLIENT_THREAD_LIMIT,
+    respond::{Read, ReadResult},
+};
 use crate::server::Server;
 
 impl Read for pb::RangeRequest {
@@ -14,7 +17,10 @@ impl Read for pb::RangeRequest {
     }
 
     fn read_at_once(&self, reader: &Reader) -> Option<ReadResult<Self::Response>> {
-        self.range_end.is_empty().then(|| reader.range(self))
+        if self.range_end.is_empty() {
+            return Some(reader.range(self));
+        }
+        reader.range_within(self, &ReadMeter::new(CLIENT_THREAD_LIMIT))
     }
 
     fn read_within(
@@ -36,6 +42,10 @@ impl Read for pb::TxnRequest {
 
     fn operation(&self) -> Operation<'_> {
         Operation::Txn(self)
+    }
+
+    fn read_at_once(&self, reader: &Reader) -> Option<ReadResult<Self::Response>> {
+        reader.txn_within(self, &ReadMeter::new(CLIENT_THREAD_LIMIT))
     }
 
     fn read_within(

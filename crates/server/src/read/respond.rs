@@ -28,7 +28,7 @@ pub(crate) trait Read: Clone + Send + Sync + 'static {
     /// The permission that is checked again after the read.
     fn operation(&self) -> Operation<'_>;
 
-    /// Reads if the request is certainly cheap enough for the client thread.
+    /// Reads on the client thread. Returns `None` if that takes too much work.
     fn read_at_once(&self, _: &Reader) -> Option<ReadResult<Self::Response>> {
         None
     }

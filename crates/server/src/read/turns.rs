@@ -20,7 +20,7 @@ const SMALL_READ_LIMIT: ReadCost = ReadCost {
     ..ReadCost::UNLIMITED
 };
 
-/// The work that a watch does without leaving its client thread.
+/// The work that a read or a watch does without leaving its client thread.
 pub(crate) const CLIENT_THREAD_LIMIT: ReadCost = ReadCost {
     records: 16,
     ..SMALL_READ_LIMIT

@@ -126,11 +126,23 @@ async fn cancelled_range_reads_count_until_they_end() {
     let identity = identity::open(&runtime, dir.path(), 1, 1).unwrap();
     let mut raft = Config::new(dir.path(), identity);
     raft.engine = Engine::Memory;
+    raft.initial = Some(vec![catena_store::Member {
+        id: 1,
+        peer_urls: vec!["http://127.0.0.1:9".to_owned()],
+        ..Default::default()
+    }]);
 
     let transport = Transport::new(runtime.clone(), &raft).unwrap();
     let node = Node::start(runtime.clone(), transport, raft).await.unwrap();
     let core = MemberCore::open(config(&dir), runtime, node.clone()).unwrap();
     let kv = core.kv();
+    with_timeout(core.ready()).await;
+    // Too many for a read on the caller's thread.
+    for number in 0..20 {
+        kv.put(request::put(format!("k{number}"), "v"))
+            .await
+            .unwrap();
+    }
 
     let range = || pb::RangeRequest {
         serializable: true,

@@ -74,6 +74,13 @@ impl ReadMeter {
         !self.is_exceeded()
     }
 
+    /// Stops the read at once if it is about to read more records than its limit allows.
+    pub(crate) fn expect_records(&self, count: usize) {
+        if self.records.get().saturating_add(count) > self.limit.records {
+            self.is_exceeded.set(true);
+        }
+    }
+
     pub(crate) fn count_record(&self, bytes: usize) {
         self.add(&self.records, 1, self.limit.records);
         self.add(&self.record_bytes, bytes, self.limit.record_bytes);

@@ -65,6 +65,9 @@ impl<'a> ReadView<'a> {
             found.truncate(request.limit as usize);
         }
 
+        if let Some(meter) = self.meter.filter(|_| !request.keys_only) {
+            meter.expect_records(found.iter().filter(|found| found.kv.is_none()).count());
+        }
         let mut kvs = Vec::with_capacity(found.len());
         for found in found.into_iter().take_while(|_| !self.is_stopped()) {
             let kv = self.response_pair(request, found)?;

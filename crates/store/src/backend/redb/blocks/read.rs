@@ -1,5 +1,7 @@
 //! Reads records from blocks.
 
+use std::cmp::Ordering;
+
 use ::redb::{Error, ReadOnlyTable, ReadableTable};
 use bytes::Bytes;
 
@@ -10,12 +12,32 @@ type Table = ReadOnlyTable<Position<'static>, &'static [u8]>;
 
 /// Like [`View::get`](crate::backend::View::get).
 pub(crate) fn get(table: &Table, key: &[u8]) -> Result<Option<Bytes>, Error> {
-    let mut found = None;
-    scan(table, key, None, &mut |first, value| {
-        found = (first == key).then(|| Bytes::copy_from_slice(value));
-        Visit::Stop
-    })?;
-    Ok(found)
+    let mut value = Vec::new();
+    'blocks: for pair in table.range(Position::start_of(key)..)? {
+        let (_, block) = pair?;
+        let mut block = Block::parse(block.value())?;
+        while let Some(fragment) = block.next_fragment()? {
+            match fragment.key.cmp(key) {
+                Ordering::Less => continue,
+                Ordering::Greater => break 'blocks,
+                Ordering::Equal if fragment.offset as usize != value.len() => {
+                    return Err(missing_fragment());
+                }
+                Ordering::Equal => {}
+            }
+            value.reserve_exact(fragment.data.len() + fragment.remaining as usize);
+            value.extend_from_slice(fragment.data);
+            if fragment.remaining == 0 {
+                return Ok(Some(value.into()));
+            }
+        }
+    }
+
+    if value.is_empty() {
+        Ok(None)
+    } else {
+        Err(missing_fragment())
+    }
 }
 
 /// Like [`View::scan`](crate::backend::View::scan).
