@@ -24,6 +24,8 @@ const FEED_CHANGES_MAX: usize = 4096;
 #[derive(Clone, Default)]
 pub(crate) struct Leases {
     by_id: OrdMap<i64, Lease>,
+    /// The lease of each key that has one.
+    by_key: OrdMap<Key, i64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -33,7 +35,7 @@ struct Lease {
     keys: OrdSet<Key>,
 }
 
-/// The lease of each key that has one. Only the writer uses it.
+/// The lease of each key that has one, as found in the records.
 pub(crate) type Attachments = HashMap<Key, i64>;
 
 impl Leases {
@@ -101,17 +103,23 @@ impl Leases {
         true
     }
 
+    /// The lease to which a key is attached.
+    pub(crate) fn of_key(&self, key: &Key) -> Option<i64> {
+        self.by_key.get(key).copied()
+    }
+
     /// Attaches a key to the lease `id` and detaches it from its previous lease. With `id` 0 it is
     /// only detached.
-    pub(crate) fn attach(&mut self, attachments: &mut Attachments, key: &Key, id: i64) {
-        let before = match id {
-            0 if attachments.is_empty() => return,
-            0 => attachments.remove(key),
-            _ => attachments.insert(key.clone(), id),
-        };
-        if before == Some(id) {
+    pub(crate) fn attach(&mut self, key: &Key, id: i64) {
+        let before = self.of_key(key);
+        if before.unwrap_or(0) == id {
             return;
         }
+        match id {
+            0 => self.by_key.remove(key),
+            _ => self.by_key.insert(key.clone(), id),
+        };
+
         if let Some(lease) = before.and_then(|before| self.by_id.get_mut(&before)) {
             lease.keys.remove(key);
         }

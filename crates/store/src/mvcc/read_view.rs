@@ -21,13 +21,16 @@ use super::{
     records::RecordStore,
     revision::Revision,
 };
-use crate::{Error, Fatal, ReadError};
+use crate::{Error, Fatal, ReadError, lease::Leases};
 
 /// The state that a reader sees, or that a transaction sees between two of its operations.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadView<'a> {
     pub(crate) index: &'a KeyIndex,
     pub(crate) records: &'a RecordStore,
+    pub(crate) leases: &'a Leases,
+    /// The revision of `leases`, which lack the changes of a running transaction.
+    pub(crate) leases_revision: i64,
     /// Current revision.
     pub(crate) revision: i64,
     pub(crate) compacted: i64,
@@ -179,35 +182,34 @@ impl<'a> ReadView<'a> {
         request: &pb::RangeRequest,
         found: FoundKey<'_>,
     ) -> Result<KeyValue, Fatal> {
-        // The index does not contain the lease, but most keys with large values have never had one.
-        let has_had_lease = || {
-            self.index
-                .history(found.key)
-                .is_none_or(KeyHistory::has_had_lease)
-        };
-        if request.keys_only && !has_had_lease() {
-            let pair = KeyValueView {
-                key: Bytes::copy_from_slice(found.key),
-                create_revision: found.key_version.create,
-                mod_revision: found.key_version.main,
-                version: found.key_version.version,
-                ..KeyValueView::default()
-            };
-            return Ok(pair.encode());
-        }
-
-        let kv = match found.kv {
-            Some(kv) => kv,
-            None => self.record(found.key_version)?,
-        };
         if !request.keys_only {
-            return Ok(kv);
+            return found.kv.map_or_else(|| self.record(found.key_version), Ok);
         }
-        let without_value = KeyValueView {
+        let pair = KeyValueView {
+            key: Bytes::copy_from_slice(found.key),
+            create_revision: found.key_version.create,
+            mod_revision: found.key_version.main,
+            version: found.key_version.version,
             value: Bytes::new(),
-            ..kv.view()
+            lease: self.lease(found.key, found.key_version)?,
         };
-        Ok(without_value.encode())
+        Ok(pair.encode())
+    }
+
+    /// The lease of a version that is not a tombstone; 0 if it has none. This reads a record only if the key
+    /// has had a lease, and the version is outdated or has none.
+    pub(super) fn lease(&self, key: &Key, key_version: KeyVersion) -> Result<i64, Fatal> {
+        if let Some(history) = self.index.history(key) {
+            if !history.has_had_lease() {
+                return Ok(0);
+            }
+            if history.live_at(self.leases_revision) == Some(key_version)
+                && let Some(lease) = self.leases.of_key(key)
+            {
+                return Ok(lease);
+            }
+        }
+        Ok(self.record(key_version)?.view().lease)
     }
 
     /// The record of a version that is not a tombstone.

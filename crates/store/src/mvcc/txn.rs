@@ -104,12 +104,12 @@ fn compare_holds(view: &ReadView<'_>, compare: &pb::Compare) -> Result<bool, Fat
         return Ok(!is_value && holds(compare, 0.cmp(&number(compare))));
     }
 
-    for (_, key_version) in keys {
+    for (key, key_version) in keys {
         let stored = match CompareTarget::try_from(compare.target) {
             Ok(CompareTarget::Version) => key_version.version,
             Ok(CompareTarget::Create) => key_version.create,
             Ok(CompareTarget::Mod) => key_version.main,
-            Ok(CompareTarget::Lease) => view.record(key_version)?.view().lease,
+            Ok(CompareTarget::Lease) => view.lease(key, key_version)?,
             Ok(CompareTarget::Value) => {
                 let value = view.record(key_version)?.value();
                 let wanted = match &compare.target_union {

@@ -16,7 +16,7 @@ use super::{
     revision::Revision,
     txn,
 };
-use crate::{Error, Fatal, ReadError};
+use crate::{Error, Fatal, ReadError, lease::Leases};
 
 /// One change of a key by a command.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct KeyChange {
 pub(crate) struct WriteTxn<'a> {
     index: &'a mut KeyIndex,
     records: &'a RecordStore,
-    lease_exists: &'a dyn Fn(i64) -> bool,
+    leases: &'a Leases,
     /// Revision before the command.
     revision: i64,
     compacted: i64,
@@ -46,7 +46,7 @@ impl<'a> WriteTxn<'a> {
     pub(crate) fn new(
         index: &'a mut KeyIndex,
         records: &'a RecordStore,
-        lease_exists: &'a dyn Fn(i64) -> bool,
+        leases: &'a Leases,
         revision: i64,
         compacted: i64,
         is_answered: bool,
@@ -54,7 +54,7 @@ impl<'a> WriteTxn<'a> {
         Self {
             index,
             records,
-            lease_exists,
+            leases,
             revision,
             compacted,
             // Most commands are one put.
@@ -74,6 +74,8 @@ impl<'a> WriteTxn<'a> {
         ReadView {
             index: self.index,
             records: self.records,
+            leases: self.leases,
+            leases_revision: self.revision,
             revision: self.revision + changed,
             compacted: self.compacted,
             cache: None,
@@ -88,7 +90,7 @@ impl<'a> WriteTxn<'a> {
 
     /// Fails if the put is not allowed in the current state.
     pub(crate) fn check_put(&self, request: &pb::PutRequest) -> Result<(), Error> {
-        if request.lease != 0 && !(self.lease_exists)(request.lease) {
+        if request.lease != 0 && !self.leases.contains(request.lease) {
             return Err(Error::LeaseNotFound);
         }
         let keeps = request.ignore_value || request.ignore_lease;

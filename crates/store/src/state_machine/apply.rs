@@ -75,12 +75,10 @@ impl Store {
         run: impl FnOnce(&mut WriteTxn<'_>) -> Result<Response, ReadError>,
     ) -> Result<Response, ReadError> {
         let metadata = &mut self.metadata;
-        let leases = &metadata.leases;
-        let exists = |id| leases.contains(id);
         let mut write_txn = WriteTxn::new(
             &mut metadata.index,
             records,
-            &exists,
+            &metadata.leases,
             metadata.revision,
             metadata.compacted,
             effects.is_answered,
@@ -97,9 +95,7 @@ impl Store {
     fn record_changes(&mut self, changes: Vec<KeyChange>, effects: &mut Effects) {
         self.metadata.revision += 1;
         for change in &changes {
-            self.metadata
-                .leases
-                .attach(&mut self.attachments, &change.key, change.lease);
+            self.metadata.leases.attach(&change.key, change.lease);
             self.pending.count_record(change.kv.as_encoded().len());
         }
         effects

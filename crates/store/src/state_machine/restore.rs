@@ -11,14 +11,13 @@ use crate::{
     AuthState, Fatal, Members,
     alarm::Alarms,
     backend::{Bucket, View, Visit},
-    lease::{Attachments, Leases},
+    lease::Leases,
     mvcc::Compaction,
 };
 
 /// The state in memory, as rebuilt from an engine.
 pub(crate) struct InMemoryState {
     pub(crate) metadata: Metadata,
-    pub(crate) attachments: Attachments,
     /// The compaction that has not deleted all its records yet.
     pub(crate) unfinished_compaction: Option<Compaction>,
     /// Revision of the last finished compaction; -1 if there is none.
@@ -31,20 +30,17 @@ pub(crate) fn restore_from(view: &dyn View, index: RestoredIndex) -> Result<InMe
     let RestoredIndex {
         index,
         last_revision,
-        mut attachments,
+        attachments,
     } = index;
     let mut leases = Leases::default();
     for_each_pair(view, Bucket::Lease, |_, value| leases.restore_record(value))?;
 
     // Revoking a lease deletes its keys, so every attached lease should exist. An imported file may
     // violate this. Then the keys are treated as not attached.
-    let attached = std::mem::take(&mut attachments);
-    for (key, id) in attached
-        .into_iter()
-        .filter(|(_, id)| leases.contains(*id))
-        .collect::<Vec<_>>()
-    {
-        leases.attach(&mut attachments, &key, id);
+    for (key, id) in attachments {
+        if leases.contains(id) {
+            leases.attach(&key, id);
+        }
     }
 
     let mut members = Members {
@@ -80,7 +76,6 @@ pub(crate) fn restore_from(view: &dyn View, index: RestoredIndex) -> Result<InMe
                 .map(|version| String::from_utf8_lossy(&version).into()),
             auth: Arc::new(restore_auth(view)?),
         },
-        attachments,
         unfinished_compaction: is_unfinished
             .then(|| Compaction::new(meta.scheduled_compaction, meta.finished_compaction, false)),
         finished_compaction: meta.finished_compaction,

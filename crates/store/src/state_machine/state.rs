@@ -51,6 +51,8 @@ impl State {
         ReadView {
             index: &self.metadata.index,
             records: &self.records,
+            leases: &self.metadata.leases,
+            leases_revision: self.metadata.revision,
             revision: self.metadata.revision,
             compacted: self.metadata.compacted,
             cache: Some(&self.records.engine.intervals),

@@ -22,7 +22,6 @@ use super::{
 use crate::{
     Command, Fatal, Outcome, Position, ReadError,
     backend::{Backend, Bucket},
-    lease::Attachments,
     mvcc::{Compaction, CompactionSlice, EngineView, ScannedSlice},
     quota,
 };
@@ -71,7 +70,6 @@ pub struct Store {
     shared: Arc<SharedState>,
     /// The state that the next entry is applied to.
     pub(super) metadata: Metadata,
-    pub(super) attachments: Attachments,
     pub(super) compactions: VecDeque<Compaction>,
     pub(super) pending: PendingBatch,
 }
@@ -95,7 +93,6 @@ impl RestoredState {
 /// should be dropped on a thread that may block.
 pub struct ReplacedState {
     _metadata: Metadata,
-    _attachments: Attachments,
     _state: Arc<State>,
 }
 
@@ -111,7 +108,6 @@ impl Store {
             options,
             shared: Arc::new(shared),
             metadata: memory.metadata,
-            attachments: memory.attachments,
             compactions: memory.unfinished_compaction.into_iter().collect(),
             pending: PendingBatch::default(),
         })
@@ -349,7 +345,6 @@ impl Store {
         self.pending = PendingBatch::default();
         ReplacedState {
             _metadata: std::mem::replace(&mut self.metadata, memory.metadata),
-            _attachments: std::mem::replace(&mut self.attachments, memory.attachments),
             _state: state,
         }
     }

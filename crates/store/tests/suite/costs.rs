@@ -354,6 +354,53 @@ fn reads_stop_at_their_limit() {
 
 /// F2
 #[test]
+fn keys_and_their_current_leases_are_read_without_records() {
+    let mut store = OldStore::new(1);
+    store.member.apply(requests::grant(7, 60)).unwrap();
+    for number in 0..100 {
+        let put = pb::PutRequest {
+            lease: 7,
+            ..requests::put(&key(number), "value")
+        };
+        store.member.apply(Request::Put(put)).unwrap();
+    }
+    store.member.flush();
+    store.member.restart();
+
+    let list = pb::RangeRequest {
+        keys_only: true,
+        ..requests::range(&key(0), &key(100))
+    };
+    let compare = pb::Compare {
+        target: pb::compare::CompareTarget::Lease.into(),
+        key: list.key.clone(),
+        range_end: list.range_end.clone(),
+        target_union: Some(pb::compare::TargetUnion::Lease(7)),
+        ..pb::Compare::default()
+    };
+    let txn = pb::TxnRequest {
+        compare: vec![compare],
+        ..pb::TxnRequest::default()
+    };
+
+    let reader = store.member.reader();
+    let meter = unlimited();
+    let (listed, _) = reader.range_within(&list, &meter).unwrap().unwrap();
+    let leases: Vec<_> = listed.kvs.iter().map(|kv| kv.view().lease).collect();
+    assert_eq!(leases, [7; 100]);
+    assert!(
+        reader
+            .txn_within(&txn, &meter)
+            .unwrap()
+            .unwrap()
+            .0
+            .succeeded
+    );
+    assert_eq!(meter.spent().records, 0);
+}
+
+/// F2
+#[test]
 fn list_of_keys_reads_only_the_records_of_keys_with_a_lease() {
     const LEASE: i64 = 7;
     const LEASED: usize = 10;
