@@ -288,6 +288,12 @@ impl Wal {
         from >= self.shared.state.lock().cache.first()
     }
 
+    /// Says that the entries before `index` will probably not be read again. The next write drops them from
+    /// memory.
+    pub fn release_before(&self, index: u64) {
+        self.shared.state.lock().cache.needed_from = index;
+    }
+
     /// Indexes of the first and the last entry.
     pub fn bounds(&self) -> (Option<u64>, Option<u64>) {
         let bounds = self.shared.state.lock().log_state.bounds;

@@ -20,7 +20,10 @@ use openraft::{
 };
 use tokio::sync::oneshot;
 
-use super::position;
+use super::{
+    position,
+    read_positions::{ReadPosition, ReadPositions},
+};
 use crate::{
     Observer, VoteRecord,
     history::HistoryGuard,
@@ -52,6 +55,8 @@ pub(crate) struct LogStorage {
     catch_up: Arc<CatchUpLimiter>,
     /// Throttles the entries that this clone reads from files for a member that is far behind.
     throttle: Throttle,
+    read_positions: ReadPositions,
+    read_position: ReadPosition,
     observer: Arc<dyn Observer>,
 }
 
@@ -65,7 +70,10 @@ impl LogStorage {
         observer: Arc<dyn Observer>,
     ) -> Self {
         let throttle = catch_up.log_throttle();
+        let read_positions = ReadPositions::default();
         Self {
+            read_position: read_positions.add_reader(),
+            read_positions,
             runtime,
             wal,
             single_member,
@@ -190,6 +198,7 @@ impl<C: TypeConfig> RaftLogReader<C> for LogStorage {
     /// openraft calls this for replication only, on one clone for each member. A member that is far
     /// behind waits here.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.read_position.set(start);
         if self.wal.is_cached(start) {
             return self.read(start, end, REQUEST_BYTES_MAX).await;
         }
@@ -206,6 +215,7 @@ impl<C: TypeConfig> RaftLogReader<C> for LogStorage {
     ) -> impl Stream<Item = io::Result<Entry>> + Send {
         let (_, last) = self.wal.bounds();
         let (from, to) = bounds(&range, last);
+        self.read_position.set(from);
         let log = self.clone();
         let ahead = Vec::new().into_iter();
         stream::try_unfold(
@@ -257,7 +267,10 @@ impl<C: TypeConfig> RaftLogStorage<C> for LogStorage {
     }
 
     async fn get_log_reader(&mut self) -> Self {
-        self.clone()
+        Self {
+            read_position: self.read_positions.add_reader(),
+            ..self.clone()
+        }
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
@@ -311,6 +324,7 @@ impl<C: TypeConfig> RaftLogStorage<C> for LogStorage {
             records.push(Record::Entry { index, data });
         }
 
+        self.wal.release_before(self.read_positions.lowest());
         self.catch_up.record_append(bytes);
         let done = |result: Result<_, _>| callback.io_completed(result.map_err(io_error));
         if self.writes_inline(bytes) {

@@ -21,6 +21,7 @@ mod engine_flush;
 mod entry_applier;
 pub mod log_contents;
 mod log_storage;
+mod read_positions;
 mod snapshot;
 mod state_machine_handle;
 #[cfg(test)]

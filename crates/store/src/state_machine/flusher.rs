@@ -50,6 +50,7 @@ impl Flusher {
         let engine = self.shared.records().0.engine.reopened()?;
         self.shared
             .replace_engine_view(engine, install_epoch, Some(&frozen.layer));
+        self.shared.hub().drop_flushed_events();
 
         if self.shared.is_current(install_epoch) {
             let sizes = &self.shared.frozen_bytes;

@@ -34,6 +34,10 @@ const JOIN_REVISIONS_MAX: usize = 32;
 /// Number of revisions from which the hub guesses whether a watch wants most recent events.
 const SAMPLE_REVISIONS: usize = 4;
 
+/// The recent events that stay in memory when their records are flushed. Until then, events share the
+/// memory of the records.
+const FLUSHED_EVENTS_BYTES_MAX: usize = 1 << 20;
+
 /// The synced watchers and the recent events.
 pub(crate) struct Hub {
     /// Revision of the newest published state.
@@ -101,6 +105,11 @@ impl Hub {
             self.recent.push(batch);
         }
         self.revision = revision;
+    }
+
+    /// Drops most recent events after a flush, so that the memory of the flushed records is freed.
+    pub(crate) fn drop_flushed_events(&mut self) {
+        self.recent.shrink_to(FLUSHED_EVENTS_BYTES_MAX);
     }
 
     fn deliver(&mut self, batch: &Arc<EventBatch>) {

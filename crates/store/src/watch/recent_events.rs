@@ -26,7 +26,12 @@ impl RecentEvents {
     pub(super) fn push(&mut self, batch: Arc<EventBatch>) {
         self.bytes += batch.bytes;
         self.batches.push_back(batch);
-        while self.bytes > self.bytes_max {
+        self.shrink_to(self.bytes_max);
+    }
+
+    /// Drops the oldest batches until the rest has at most this many bytes.
+    pub(super) fn shrink_to(&mut self, bytes_max: usize) {
+        while self.bytes > bytes_max {
             let Some(oldest) = self.batches.pop_front() else {
                 break;
             };

@@ -9,6 +9,10 @@ use super::ReadBuffer;
 /// Memory that an entry takes besides its content, so that many small entries are bounded, too.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
 
+/// The newest entries of this size stay although no reader needs them, because a new leader sends them to
+/// the members that lack them.
+const UNNEEDED_BYTES_MAX: usize = 256 << 10;
+
 #[derive(Debug)]
 struct CachedEntry {
     data: Bytes,
@@ -16,7 +20,8 @@ struct CachedEntry {
     append: u64,
 }
 
-/// The most recent entries: all that are not written yet, and older ones as long as there is room.
+/// The most recent entries: all that are not written yet, and older ones that readers need, as long as
+/// there is room.
 #[derive(Debug)]
 pub(crate) struct Cache {
     /// Index of the first cached entry, or of the next entry if the cache is empty.
@@ -24,6 +29,8 @@ pub(crate) struct Cache {
     entries: VecDeque<CachedEntry>,
     bytes: usize,
     bytes_max: usize,
+    /// No reader is expected to read the entries before this index.
+    pub(crate) needed_from: u64,
 }
 
 impl Cache {
@@ -34,6 +41,7 @@ impl Cache {
             entries: VecDeque::new(),
             bytes: 0,
             bytes_max,
+            needed_from: 0,
         }
     }
 
@@ -69,9 +77,10 @@ impl Cache {
         while self.first <= upto && self.pop_front() {}
     }
 
-    /// Evicts the oldest entries of appends up to `written`, until the rest fits into the limit.
+    /// Evicts the oldest entries of appends up to `written`, until the rest is needed and fits into the limit.
     pub(crate) fn evict(&mut self, written: u64) {
-        while self.bytes > self.bytes_max
+        while (self.bytes > self.bytes_max
+            || (self.first < self.needed_from && self.bytes > UNNEEDED_BYTES_MAX))
             && self
                 .entries
                 .front()
@@ -142,6 +151,19 @@ mod tests {
         cache.evict(5);
         assert_eq!(cache.first(), 6);
         assert_eq!(indexes(&cache, 6, 99, 100), [6, 7, 8]);
+    }
+
+    #[test]
+    fn entries_that_no_reader_needs_are_evicted_except_the_newest() {
+        let mut cache = Cache::new(0, usize::MAX);
+        for index in 0..100 {
+            cache.push(index, vec![0; 100_000].into(), index);
+        }
+        for (needed_from, first) in [(0, 0), (40, 40), (100, 98)] {
+            cache.needed_from = needed_from;
+            cache.evict(u64::MAX);
+            assert_eq!(cache.first(), first);
+        }
     }
 
     #[test]

@@ -24,7 +24,8 @@ use crate::{
 
 /// Size of redb's page cache. It mainly serves the pages of the batch that is being written: the
 /// key index answers most requests without the engine, frequently read records have their own
-/// cache, and the system has a page cache too.
+/// cache, and the system has a page cache too. If a batch takes more than half of it, redb writes the
+/// excess pages twice, before and after it computes their checksums.
 const CACHE_BYTES: usize = 8 << 20;
 
 /// Name of redb's file.

@@ -4,10 +4,13 @@
 //! all views of the engine. Records that a compaction has deleted are not requested any more, so
 //! they are evicted eventually. The engine has a page cache of its own, but each lookup there walks
 //! through three pages, and the pages contain neighbouring records too.
+//!
+//! A record is cached when it is read for the second time. So a single list of all keys, and the previous
+//! values that watches read, take no memory.
 
 use std::{
     collections::HashMap,
-    hash::{BuildHasherDefault, Hasher},
+    hash::{BuildHasher, BuildHasherDefault, Hasher},
 };
 
 use catena_api::KeyValue;
@@ -29,6 +32,13 @@ const ENTRY_OVERHEAD_BYTES: usize = 112;
 /// displace many others.
 const RECORD_BYTES_MAX: usize = 16 << 10;
 
+/// The bits with which a shard remembers first reads.
+const SEEN_BITS: usize = 1 << 16;
+
+/// The number of first reads after which a shard forgets all of them. It is more than the records that
+/// fit into a shard, and leaves most bits unset.
+const SEEN_MAX: usize = SEEN_BITS / 4;
+
 /// A bounded set of recently used records.
 pub(crate) struct RecordCache {
     shards: [Mutex<Shard>; SHARDS],
@@ -42,6 +52,9 @@ struct Shard {
     recent: RecordMap,
     recent_bytes: usize,
     previous: RecordMap,
+    /// One bit for each hash of a revision that was read. Empty until the first read.
+    seen: Vec<u64>,
+    seen_count: usize,
 }
 
 type RecordMap = HashMap<Revision, KeyValue, BuildHasherDefault<RevisionHasher>>;
@@ -86,9 +99,11 @@ impl RecordCache {
         Some(kv)
     }
 
-    pub(crate) fn insert(&self, revision: Revision, kv: &KeyValue) {
-        if kv.as_encoded().len() <= RECORD_BYTES_MAX {
-            self.shard(revision).lock().insert(revision, kv.clone());
+    /// Adds a record that was read from the engine, unless that was its first read.
+    pub(crate) fn offer(&self, revision: Revision, kv: &KeyValue) {
+        let mut shard = self.shard(revision).lock();
+        if kv.as_encoded().len() <= RECORD_BYTES_MAX && shard.mark_seen(revision) {
+            shard.insert(revision, kv.clone());
         }
     }
 
@@ -98,6 +113,21 @@ impl RecordCache {
 }
 
 impl Shard {
+    /// Returns whether the revision, or another one with the same hash, was marked before.
+    fn mark_seen(&mut self, revision: Revision) -> bool {
+        if self.seen.is_empty() || self.seen_count >= SEEN_MAX {
+            self.seen = vec![0; SEEN_BITS / 64];
+            self.seen_count = 0;
+        }
+        let position = self.recent.hasher().hash_one(revision) as usize % SEEN_BITS;
+        let word = &mut self.seen[position / 64];
+        let bit = 1 << (position % 64);
+        let was_seen = *word & bit != 0;
+        *word |= bit;
+        self.seen_count += usize::from(!was_seen);
+        was_seen
+    }
+
     fn insert(&mut self, revision: Revision, kv: KeyValue) {
         let bytes = kv.as_encoded().len() + ENTRY_OVERHEAD_BYTES;
         if self.recent_bytes + bytes > CACHE_BYTES / SHARDS / 2 {
@@ -122,12 +152,30 @@ mod tests {
         (Revision::first(main), kv)
     }
 
+    fn read_twice(cache: &RecordCache, revision: Revision, kv: &KeyValue) {
+        cache.offer(revision, kv);
+        cache.offer(revision, kv);
+    }
+
+    #[test]
+    fn one_read_of_all_records_caches_few_of_them() {
+        let cache = RecordCache::new();
+        let records: Vec<_> = (0..10_000).map(|main| record(main, 10)).collect();
+        for (revision, kv) in &records {
+            cache.offer(*revision, kv);
+        }
+        let cached = records
+            .iter()
+            .filter_map(|(revision, _)| cache.get(*revision));
+        assert!(cached.count() < 200);
+    }
+
     #[test]
     fn returns_only_inserted_records() {
         let cache = RecordCache::new();
         for main in 0..100 {
             let (revision, kv) = record(main, 10);
-            cache.insert(revision, &kv);
+            read_twice(&cache, revision, &kv);
         }
         for main in 0..100 {
             let (revision, kv) = record(main, 10);
@@ -140,10 +188,10 @@ mod tests {
     fn is_bounded_and_keeps_used_records() {
         let cache = RecordCache::new();
         let (used, kept) = record(0, 1000);
-        cache.insert(used, &kept);
+        read_twice(&cache, used, &kept);
         for main in 1..200_000 {
             let (revision, kv) = record(main, 1000);
-            cache.insert(revision, &kv);
+            read_twice(&cache, revision, &kv);
             assert_eq!(cache.get(used).as_ref(), Some(&kept));
         }
 
@@ -164,7 +212,7 @@ mod tests {
     fn large_record_is_not_cached() {
         let cache = RecordCache::new();
         let (revision, kv) = record(1, RECORD_BYTES_MAX + 1);
-        cache.insert(revision, &kv);
+        read_twice(&cache, revision, &kv);
         assert_eq!(cache.get(revision), None);
     }
 }

@@ -84,7 +84,7 @@ impl RecordStore {
             let Revision { main, sub } = revision;
             Fatal::MissingRecord { main, sub }
         })?;
-        cache.insert(revision, &kv);
+        cache.offer(revision, &kv);
         Ok(kv)
     }
 
