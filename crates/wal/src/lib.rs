@@ -34,8 +34,8 @@
 //! The log is split into files of 64 MiB by default, the segments. Their names are sequence
 //! numbers: `0000000000000000.wal`, `0000000000000001.wal`, …. A segment starts with a header that
 //! holds the state of the log up to there: its first and last entry, the vote, and the purge and
-//! commit positions. After the last record, the file is filled with zeros, because overwriting
-//! preallocated zeros makes a sync cheaper than growing the file.
+//! commit positions. While writes are small, the file is filled with zeros after the last record,
+//! because overwriting preallocated zeros makes a sync cheaper than growing the file.
 //!
 //! # Group commit
 //!

@@ -20,6 +20,9 @@ use crate::{
 /// efficient, and delays the first callback.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 
+/// The part of its buffer that the writer keeps between two batches.
+const BUFFER_BYTES_MAX: usize = 1 << 20;
+
 /// If the last sync took longer, the disk is slow, and appends are left to the writer's own thread.
 const FAST_SYNC_MAX: Duration = Duration::from_millis(5);
 
@@ -27,9 +30,12 @@ const FAST_SYNC_MAX: Duration = Duration::from_millis(5);
 /// is left to the writer's own thread.
 const NEARLY_FULL_BYTES: u64 = 1 << 20;
 
-/// A larger batch extends the file without preallocating zeros. Zeros would avoid a metadata
-/// update, but cost as much as writing the batch.
-const LARGE_BATCH_BYTES: u64 = 64 << 10;
+/// While batches are larger on average, they extend the file without preallocated zeros. Zeros would avoid
+/// an update of the file's metadata, but cost as much as writing the batch.
+const LARGE_BATCH_BYTES: u64 = 8 << 10;
+
+/// About this many of the last batches count for their average size.
+const AVERAGED_BATCHES: u64 = 32;
 
 /// Maximum number of callbacks that wait for the sync of a later record. With more, the writer
 /// syncs for commit positions alone.
@@ -56,6 +62,8 @@ pub(crate) struct Writer {
     index_updates: Vec<IndexUpdate>,
     /// The last segment has no records yet.
     segment_is_empty: bool,
+    /// The moving average of the sizes of batches.
+    average_bytes: u64,
     /// Duration of the last sync.
     last_sync: Duration,
     /// Times each batch, from its write to the end of its sync.
@@ -126,6 +134,7 @@ impl Writer {
             buffer: Vec::new(),
             index_updates: Vec::new(),
             segment_is_empty: false,
+            average_bytes: 0,
             last_sync: Duration::ZERO,
             timer: OperationTimer::new(runtime.clock.clone()),
             lock,
@@ -177,6 +186,8 @@ impl Writer {
     async fn write_records(&mut self, batch: &mut Batch) -> Result<usize, Error> {
         if !batch.records.is_empty() {
             let bytes = batch.bytes + record::BATCH_HEADER_BYTES;
+            self.average_bytes =
+                (self.average_bytes * (AVERAGED_BATCHES - 1) + bytes as u64) / AVERAGED_BATCHES;
             self.ensure_space(bytes as u64).await?;
             let end = self.encode(std::mem::take(&mut batch.records));
             self.write_buffer(end)?;
@@ -195,13 +206,13 @@ impl Writer {
 
         let bytes = self.buffer.len();
         self.buffer.clear();
-        self.buffer.shrink_to(BATCH_BYTES_MAX);
+        self.buffer.shrink_to(BUFFER_BYTES_MAX);
         Ok(bytes)
     }
 
     /// Whether a batch of this size is written without preallocating zeros.
     fn is_large(&self, bytes: u64) -> bool {
-        bytes >= LARGE_BATCH_BYTES.min(self.options.segment_bytes / 8)
+        self.average_bytes >= LARGE_BATCH_BYTES || bytes >= self.options.segment_bytes / 8
     }
 
     /// Encodes a batch into the buffer, with its header first. Returns the position after it.
