@@ -39,10 +39,15 @@ const DROPPED_BYTES_MAX: usize = 32 << 20;
 /// The engine rewrites the records beside a deleted one, up to this many bytes.
 const NEIGHBOUR_BYTES_MAX: usize = 64 << 10;
 
+/// With much less work for each flush, the commits of the engine cost more than the deletions.
+const WORTHWHILE_BYTES: usize = 2 << 20;
+
 /// The bytes that one flush may rewrite in an engine with this much data. The engine frees the old
-/// pages a few flushes later, so a file without free pages grows by about 1 %.
+/// pages a few flushes later, so a file without free pages grows by about 1 %, and a small one by up to 10 %.
 fn rewritten_bytes_max(in_use: u64) -> usize {
-    (in_use as usize / 256).clamp(2 * NEIGHBOUR_BYTES_MAX, SLICE_BYTES_MAX)
+    let in_use = in_use as usize;
+    let bytes = (in_use / 256).max(WORTHWHILE_BYTES.min(in_use / 32));
+    bytes.clamp(2 * NEIGHBOUR_BYTES_MAX, SLICE_BYTES_MAX)
 }
 
 /// A compaction whose records are still to be deleted.
