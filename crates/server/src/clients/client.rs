@@ -8,8 +8,8 @@ use std::sync::{
 use catena_audit::clients::Traffic;
 use parking_lot::Mutex;
 
+use super::QueuePlaces;
 use super::table::{History, Table};
-use crate::read::QueuePlaces;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClientId {

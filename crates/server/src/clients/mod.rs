@@ -7,16 +7,19 @@
 //! - `client`: the counters of one client
 //! - `table`: all clients of this member
 //! - `connection`: finds the client of a call
+//! - `fair_queue`: a semaphore that serves clients in turn
 //! - `lease_holders`: the client that has last granted or renewed each lease
 //! - `service`: the list of the clients of all members
 
 mod client;
 mod connection;
+mod fair_queue;
 mod lease_holders;
 mod service;
 mod table;
 
 pub(crate) use client::{Client, ClientId, WatchCount};
 pub(crate) use connection::ClientConnection;
+pub(crate) use fair_queue::{FairQueue, QueuePlaces, Resource};
 pub(crate) use service::register_handler;
 pub(crate) use table::{Clients, run};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::fair_queue::{FairQueue, QueuePlaces, Resource};
+use crate::clients::{FairQueue, QueuePlaces, Resource};
 
 /// Enough for the response to a small read, with its framing and the margin of a second attempt.
 const SMALL_BYTES_MAX: usize = 600 << 10;

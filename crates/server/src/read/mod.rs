@@ -12,13 +12,11 @@
 //!
 //! A read never waits while it has a turn, a result or a snapshot.
 //!
-//! - `fair_queue`: a semaphore that serves clients in turn
 //! - `turns`: the limits of small and large reads
 //! - `memory`: the memory of large responses that clients have not read yet
 //! - `respond`: runs a read with all of these
 //! - `kv`, `range_stream`, `lease`: the kinds of reads
 
-mod fair_queue;
 mod kv;
 mod lease;
 mod memory;
@@ -28,7 +26,6 @@ mod respond;
 mod tests;
 mod turns;
 
-pub(crate) use fair_queue::QueuePlaces;
 pub(crate) use lease::TimeToLive;
 pub(crate) use memory::{ResponseMemory, ResponseReservation};
 pub(crate) use range_stream::stream_range;

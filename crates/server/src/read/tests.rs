@@ -13,11 +13,11 @@ use parking_lot::Mutex;
 use tokio::{sync::RwLock, task::yield_now};
 
 use super::{
-    QueuePlaces, ReadTurns, ResponseMemory,
-    fair_queue::{FairQueue, Resource},
+    ReadTurns, ResponseMemory,
     memory::{LIST_POOL_BYTES, PAGE_POOL_BYTES, SMALL_POOL_BYTES},
     turns::CONCURRENT_READS_MAX,
 };
+use crate::clients::{FairQueue, QueuePlaces, Resource};
 
 /// F3
 #[tokio::test]

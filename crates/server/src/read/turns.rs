@@ -6,7 +6,7 @@ use catena_store::{ReadCost, ReadMeter};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
-use super::fair_queue::{FairQueue, QueuePlaces, Resource};
+use crate::clients::{FairQueue, QueuePlaces, Resource};
 use crate::server::run_blocking;
 
 /// Number of small reads that run at a time, and also of large ones. Reads are bound by the CPU, so

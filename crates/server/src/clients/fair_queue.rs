@@ -9,7 +9,7 @@ use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
 /// What a queue is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Resource {
+pub(crate) enum Resource {
     SmallRead,
     LargeRead,
     SmallMemory,
@@ -24,13 +24,13 @@ pub(crate) struct QueuePlaces([Mutex<()>; 6]);
 
 /// Clones share their permits.
 #[derive(Clone)]
-pub(super) struct FairQueue {
-    pub(super) resource: Resource,
+pub(crate) struct FairQueue {
+    pub(crate) resource: Resource,
     permits: Arc<Semaphore>,
 }
 
 impl FairQueue {
-    pub(super) fn new(resource: Resource, permits: usize) -> Self {
+    pub(crate) fn new(resource: Resource, permits: usize) -> Self {
         Self {
             resource,
             permits: Arc::new(Semaphore::new(permits)),
@@ -38,11 +38,11 @@ impl FairQueue {
     }
 
     /// Fails if too few permits are free, or if a request is waiting.
-    pub(super) fn try_acquire(&self, count: u32) -> Option<OwnedSemaphorePermit> {
+    pub(crate) fn try_acquire(&self, count: u32) -> Option<OwnedSemaphorePermit> {
         self.permits.clone().try_acquire_many_owned(count).ok()
     }
 
-    pub(super) async fn acquire(&self, places: &QueuePlaces, count: u32) -> OwnedSemaphorePermit {
+    pub(crate) async fn acquire(&self, places: &QueuePlaces, count: u32) -> OwnedSemaphorePermit {
         let _place = places.0[self.resource as usize].lock().await;
         let permit = self.permits.clone().acquire_many_owned(count).await;
         permit.expect("the semaphore is never closed")
