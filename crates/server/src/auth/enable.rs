@@ -71,7 +71,7 @@ async fn enable(server: &Server, password: Option<String>) -> Result<(), Status>
     let mut changes = Vec::new();
     if auth.roles_of(ROOT).is_err() {
         let password_hash = match password {
-            Some(password) => Some(server.hash_password(password).await?),
+            Some(password) => Some(server.hash_password(&Caller::MEMBER, password).await?),
             None => None,
         };
         changes.push(AuthChange::AddUser {

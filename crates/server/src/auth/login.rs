@@ -8,10 +8,24 @@ use tonic::Status;
 use super::{Caller, Credentials, config::TokenKind, simple_token};
 use crate::{error::to_status, server::Server};
 
+/// About the memory of an open call, without its request.
+const WAITING_CALL_BYTES: usize = 16 << 10;
+
 impl Server {
     /// Returns a token for the user, if the password is right.
-    pub(crate) async fn login(&self, user: &str, password: String) -> Result<String, Status> {
-        let login = self.check_password(user, password).await?;
+    pub(crate) async fn login(
+        &self,
+        caller: &Caller,
+        user: &str,
+        password: String,
+    ) -> Result<String, Status> {
+        // Logins wait without a time limit, so their memory limits their number.
+        let mut memory = self.request_memory.reserve();
+        if !memory.try_resize(WAITING_CALL_BYTES + user.len() + password.len()) {
+            return Err(errors::TOO_MANY_REQUESTS.into());
+        }
+
+        let login = self.check_password(caller, user, password).await?;
         match &self.options.auth.tokens {
             TokenKind::Simple => self.issue_simple_token(login).await,
             TokenKind::Jwt(jwt) => jwt.sign(&login, self.runtime.clock.unix_secs()),
@@ -19,7 +33,12 @@ impl Server {
         }
     }
 
-    async fn check_password(&self, user: &str, password: String) -> Result<AuthInfo, Status> {
+    async fn check_password(
+        &self,
+        caller: &Caller,
+        user: &str,
+        password: String,
+    ) -> Result<AuthInfo, Status> {
         self.ensure_linearizable().await?;
         let known = match self.reader.auth().password_hash(user) {
             Ok(hash) => Some(Bytes::copy_from_slice(hash)),
@@ -27,7 +46,7 @@ impl Server {
             Err(error) => return Err(to_status(error)),
         };
         let hash = known.clone().unwrap_or_default();
-        let is_right = self.verify_password(password, hash.clone()).await?;
+        let is_right = self.verify_password(caller, password, hash.clone()).await?;
 
         // The token gets the newest revision, so the password must still be the one that was checked.
         let auth = self.reader.auth();

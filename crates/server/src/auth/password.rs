@@ -3,29 +3,30 @@
 //! One hash takes tens of milliseconds. It is computed by the member that receives the request, on
 //! a thread for blocking work, so it delays neither the log nor other clients.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use catena_api::errors;
-use tokio::sync::Semaphore;
 use tonic::Status;
 
-use crate::server::Server;
+use super::Caller;
+use crate::{
+    clients::{FairQueue, Resource},
+    server::Server,
+};
 
 /// bcrypt ignores all further bytes of a password.
 const PASSWORD_BYTES_MAX: usize = 72;
 
 /// Limits the number of hashes that are computed at a time to half of the cores, so that a flood of
-/// logins leaves the other half to the store.
+/// logins leaves the other half to the store. Clients take turns, and wait as long as they want to.
 pub(crate) struct PasswordHasher {
-    permits: Arc<Semaphore>,
+    turns: FairQueue,
 }
 
 impl Default for PasswordHasher {
     fn default() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
-            permits: Arc::new(Semaphore::new((cores / 2).max(1))),
+            turns: FairQueue::new(Resource::PasswordHash, (cores / 2).max(1)),
         }
     }
 }
@@ -37,13 +38,17 @@ fn hash(password: &str, cost: u32) -> Option<Bytes> {
 
 impl Server {
     /// The hash of a new password.
-    pub(crate) async fn hash_password(&self, password: String) -> Result<Bytes, Status> {
+    pub(crate) async fn hash_password(
+        &self,
+        caller: &Caller,
+        password: String,
+    ) -> Result<Bytes, Status> {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(errors::PASSWORD_TOO_LONG.into());
         }
         let cost = self.options.auth.bcrypt_cost;
         let hashed = self
-            .run_bcrypt(Box::new(move || hash(&password, cost)))
+            .run_bcrypt(caller, Box::new(move || hash(&password, cost)))
             .await?;
         hashed.ok_or_else(|| Status::internal(format!("bcrypt: invalid cost {cost}")))
     }
@@ -52,6 +57,7 @@ impl Server {
     /// equally long to check, so that timing does not reveal which users exist.
     pub(super) async fn verify_password(
         &self,
+        caller: &Caller,
         password: String,
         known: Bytes,
     ) -> Result<bool, Status> {
@@ -60,17 +66,16 @@ impl Server {
             Ok(is_right) => is_right.then_some(known),
             Err(_) => std::hint::black_box(hash(&password, cost)).and(None),
         };
-        Ok(self.run_bcrypt(Box::new(verify)).await?.is_some())
+        Ok(self.run_bcrypt(caller, Box::new(verify)).await?.is_some())
     }
 
     async fn run_bcrypt(
         &self,
+        caller: &Caller,
         work: Box<dyn FnOnce() -> Option<Bytes> + Send>,
     ) -> Result<Option<Bytes>, Status> {
-        let permit = self.passwords.permits.clone().acquire_owned();
-        let Some(Ok(permit)) = self.with_request_timeout(permit).await else {
-            return Err(errors::TOO_MANY_REQUESTS.into());
-        };
+        let places = &self.client_of(caller).places;
+        let permit = self.passwords.turns.acquire(places, 1).await;
         // The work holds the permit, since it continues when its caller is dropped.
         let run = move || {
             let _permit = permit;

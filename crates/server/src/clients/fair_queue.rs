@@ -16,11 +16,12 @@ pub(crate) enum Resource {
     PageMemory,
     ListMemory,
     OversizedMemory,
+    PasswordHash,
 }
 
 /// The places of one client, one for each [`Resource`].
 #[derive(Default)]
-pub(crate) struct QueuePlaces([Mutex<()>; 6]);
+pub(crate) struct QueuePlaces([Mutex<()>; 7]);
 
 /// Clones share their permits.
 #[derive(Clone)]

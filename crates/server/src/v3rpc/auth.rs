@@ -56,9 +56,14 @@ impl AuthService {
     }
 
     /// The hash of a new password. A client may send it in base64 instead of the password.
-    async fn password_hash(&self, password: String, hashed: &str) -> Result<Bytes, Status> {
+    async fn password_hash(
+        &self,
+        caller: &Caller,
+        password: String,
+        hashed: &str,
+    ) -> Result<Bytes, Status> {
         if !password.is_empty() || hashed.is_empty() {
-            return self.0.hash_password(password).await;
+            return self.0.hash_password(caller, password).await;
         }
         let hash = BASE64_STANDARD.decode(hashed).map(Bytes::from);
         hash.map_err(|_| Status::invalid_argument("etcdserver: hashedPassword is not base64"))
@@ -140,7 +145,7 @@ impl Auth for AuthService {
         request: Request<pb::AuthenticateRequest>,
     ) -> Answer<pb::AuthenticateResponse> {
         let (caller, pb::AuthenticateRequest { name, password }) = Caller::split(request);
-        let login = self.0.login(&name, password).await;
+        let login = self.0.login(&caller, &name, password).await;
         let token = login.inspect_err(|error| self.0.audit_failed_login(&caller, &name, error))?;
         let header = self.header();
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
@@ -154,7 +159,7 @@ impl Auth for AuthService {
         let password_hash = match add.options.is_some_and(|options| options.no_password) {
             true => None,
             false => Some(
-                self.password_hash(add.password, &add.hashed_password)
+                self.password_hash(&caller, add.password, &add.hashed_password)
                     .await?,
             ),
         };
@@ -207,7 +212,7 @@ impl Auth for AuthService {
         let password_hash = match new.password.is_empty() && new.hashed_password.is_empty() {
             true => Bytes::new(),
             false => {
-                self.password_hash(new.password, &new.hashed_password)
+                self.password_hash(&caller, new.password, &new.hashed_password)
                     .await?
             }
         };
