@@ -55,12 +55,6 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 /// Bytes of responses that are buffered per stream until the client reads them.
 const SEND_BUFFER_BYTES: usize = 1 << 20;
 
-/// Number of calls that a client may have reset before they were accepted. With more, the
-/// connection is closed (rapid reset attack, CVE-2023-44487). Clients reset many calls at once when
-/// these share a deadline, and must not lose their watches with the connection. So this is higher
-/// than h2's default of 20.
-const PENDING_RESET_STREAMS_MAX: usize = 256;
-
 /// Number of calls that were reset because of protocol errors of the client. With more, the
 /// connection is closed.
 const ERROR_RESET_STREAMS_MAX: usize = 1024;
@@ -339,7 +333,8 @@ fn http2_settings(config: &ServerConfig) -> h2::server::Builder {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_send_buffer_size(SEND_BUFFER_BYTES)
         .max_concurrent_streams(config.max_concurrent_streams)
-        .max_pending_accept_reset_streams(PENDING_RESET_STREAMS_MAX)
+        // `http2::serve` drops and counts these calls.
+        .max_pending_accept_reset_streams(usize::MAX)
         .max_local_error_reset_streams(Some(ERROR_RESET_STREAMS_MAX))
         .data_frame_budget(SMALL_FRAMES_BYTES_MAX)
         .max_header_list_size(HEADER_LIST_BYTES_MAX);
@@ -469,10 +464,10 @@ mod tests {
         }
     }
 
-    /// For example, 200 reads with the same deadline.
+    /// A9. For example, reads that have timed out while the member was paused.
     #[tokio::test]
     async fn client_that_cancels_many_calls_at_once_stays_connected() {
-        let cancelled = (0..200).flat_map(|call| {
+        let cancelled = (0..15_000).flat_map(|call| {
             let stream = 2 * call + 1;
             let request = frame(HEADERS, END_HEADERS, stream, POST);
             [request, frame(RST_STREAM, 0, stream, &[0, 0, 0, 8])].concat()

@@ -1,16 +1,49 @@
 //! Serves one HTTP/2 connection.
 
-use std::{future::poll_fn, task::Poll};
+use std::{
+    future::poll_fn,
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use catena_runtime::BoxFuture;
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use h2::server::{Builder, SendResponse};
+use h2::{
+    Reason,
+    server::{Builder, SendResponse},
+};
 use http::Request;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
 use super::{Incoming, Keepalive, calls::Calls};
+
+/// Number of calls that a client may cancel before they begin, within [`RESET_WINDOW`]. With more, the
+/// connection is closed (rapid reset attack, CVE-2023-44487). Such calls cost little, because no handler
+/// runs. So the limit is far above the calls that time out while a member is paused.
+const EARLY_RESETS_MAX: u32 = 20_000;
+
+const RESET_WINDOW: Duration = Duration::from_secs(10);
+
+/// Counts the calls that were cancelled before they began.
+#[derive(Default)]
+struct EarlyResets {
+    count: u32,
+    window_end: Duration,
+}
+
+impl EarlyResets {
+    /// Counts a call. Returns whether there are too many.
+    fn exceeds_limit(&mut self, now: Duration) -> bool {
+        if now >= self.window_end {
+            self.count = 0;
+            self.window_end = now + RESET_WINDOW;
+        }
+        self.count += 1;
+        self.count > EARLY_RESETS_MAX
+    }
+}
 
 /// Events other than calls. A `FuturesUnordered` holds them, so that they cost nothing while calls
 /// are run.
@@ -41,6 +74,7 @@ where
     let pings = connection
         .ping_pong()
         .expect("ping_pong is called only once per connection");
+    let clock = keepalive.clock.clone();
     let control_events: [BoxFuture<'static, Event>; 2] = [
         Box::pin(async move {
             stopping.cancelled().await;
@@ -54,6 +88,7 @@ where
 
     let mut control_events = FuturesUnordered::from_iter(control_events);
     let mut calls = Calls::new();
+    let mut early_resets = EarlyResets::default();
     poll_fn(|cx| {
         while let Poll::Ready(Some(event)) = control_events.poll_next_unpin(cx) {
             match event {
@@ -70,8 +105,15 @@ where
             let Some(accepted) = accepted else {
                 return Poll::Ready(Ok(()));
             };
-            let (request, stream) = accepted?;
-            calls.push(call(request.map(Incoming::new), stream));
+            let (request, mut stream) = accepted?;
+            if stream
+                .poll_reset(&mut Context::from_waker(Waker::noop()))
+                .is_pending()
+            {
+                calls.push(call(request.map(Incoming::new), stream));
+            } else if early_resets.exceeds_limit(clock.now()) {
+                connection.abrupt_shutdown(Reason::ENHANCE_YOUR_CALM);
+            }
         }
 
         // If a call sends something here, h2 wakes this task again.
