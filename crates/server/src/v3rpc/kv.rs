@@ -50,7 +50,10 @@ impl KvService {
                 ResponseBody::message(self.delete_range(caller, request).await?)
             }
             "Txn" => {
-                let request = request::read_message(body)
+                let max_ops = self.0.config.max_txn_ops;
+                let check =
+                    |encoded: &[u8]| check::encoded_txn(encoded, max_ops).map_err(to_status);
+                let request = request::read_checked_message(body, check)
                     .await
                     .map_err(map_recursion_limit)?;
                 *keys = CallKeys::of_txn(&request);

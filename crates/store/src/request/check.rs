@@ -9,6 +9,7 @@ use catena_api::etcd::etcdserverpb::{
     range_request::{SortOrder, SortTarget},
     request_op::Request as Op,
 };
+use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 
 use crate::{Error, mvcc::has_revision_filters};
 
@@ -71,6 +72,51 @@ pub fn txn(request: &pb::TxnRequest, max_ops: usize) -> Result<(), Error> {
     collect_writes(&request.success)?;
     collect_writes(&request.failure)?;
     Ok(())
+}
+
+/// Refuses a large transaction with too many operations before it is decoded. An operation of two bytes
+/// takes hundreds when it is decoded. All other errors are left to the decoder and to [`txn`].
+pub fn encoded_txn(encoded: &[u8], max_ops: usize) -> Result<(), Error> {
+    /// Below this size, the order of the errors is etcd's.
+    const CHECKED_BYTES_MIN: usize = 16 << 10;
+
+    if encoded.len() < CHECKED_BYTES_MIN {
+        return Ok(());
+    }
+    check_encoded_ops(encoded, max_ops, TXN_DEPTH_MAX)
+}
+
+fn check_encoded_ops(encoded: &[u8], max_ops: usize, max_depth: usize) -> Result<(), Error> {
+    const COMPARE: u32 = 1;
+    const SUCCESS: u32 = 2;
+    const FAILURE: u32 = 3;
+    const NESTED_TXN: u32 = 4;
+
+    let depth_left = max_depth.checked_sub(1).ok_or(Error::TooManyOps)?;
+    let length = |list| messages(encoded).filter(|(tag, _)| *tag == list).count();
+    let ops = length(COMPARE).max(length(SUCCESS)).max(length(FAILURE));
+    let left = max_ops.checked_sub(ops).ok_or(Error::TooManyOps)?;
+
+    for (_, op) in messages(encoded).filter(|(tag, _)| matches!(*tag, SUCCESS | FAILURE)) {
+        for (_, nested) in messages(op).filter(|(tag, _)| *tag == NESTED_TXN) {
+            check_encoded_ops(nested, left, depth_left)?;
+        }
+    }
+    Ok(())
+}
+
+/// The tag and the contents of each length-delimited field of a message, up to its first invalid field.
+fn messages(mut encoded: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
+    std::iter::from_fn(move || {
+        loop {
+            let (tag, wire_type) = decode_key(&mut encoded).ok()?;
+            if wire_type == WireType::LengthDelimited {
+                let length = prost::decode_length_delimiter(&mut encoded).ok()?;
+                return Some((tag, encoded.split_off(..length)?));
+            }
+            skip_field(wire_type, tag, &mut encoded, DecodeContext::default()).ok()?;
+        }
+    })
 }
 
 /// Whether both branches of a transaction contain only ranges, so that it does not need the log.
@@ -246,6 +292,48 @@ mod tests {
         (1..depth).fold(one(Op::RequestPut(put)), |inner, _| {
             one(Op::RequestTxn(inner))
         })
+    }
+
+    #[test]
+    fn encoded_transaction_is_refused_exactly_like_a_decoded_one() {
+        use prost::Message;
+
+        let padded = |mut request: pb::TxnRequest| {
+            request.compare.push(pb::Compare {
+                key: vec![b'k'; 20_000].into(),
+                ..Default::default()
+            });
+            request
+        };
+        let with_ops = |count| {
+            let get = Op::RequestRange(pb::RangeRequest {
+                key: "k".into(),
+                ..Default::default()
+            });
+            pb::TxnRequest {
+                failure: vec![pb::RequestOp { request: Some(get) }; count],
+                ..Default::default()
+            }
+        };
+        let around = |inner| pb::TxnRequest {
+            success: vec![pb::RequestOp {
+                request: Some(Op::RequestTxn(inner)),
+            }],
+            ..Default::default()
+        };
+
+        for (request, expected) in [
+            (with_ops(128), Ok(())),
+            (with_ops(129), Err(Error::TooManyOps)),
+            (around(with_ops(127)), Ok(())),
+            (around(with_ops(128)), Err(Error::TooManyOps)),
+            (nested(TXN_DEPTH_MAX), Ok(())),
+            (nested(TXN_DEPTH_MAX + 1), Err(Error::TooManyOps)),
+        ] {
+            let request = padded(request);
+            assert_eq!(txn(&request, 128), expected);
+            assert_eq!(encoded_txn(&request.encode_to_vec(), 128), expected);
+        }
     }
 
     /// The depth is limited even if `max_ops` is not. A service in the member's process calls the

@@ -4,10 +4,9 @@
 
 use std::io::Read;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use hyper::body::Frame;
 use tonic::{Status, metadata::MetadataValue};
 
 use super::{length_prefix, request::MessageBuffer};
@@ -63,27 +62,24 @@ pub(crate) fn remove_encoding(headers: &mut HeaderMap) {
 pub(crate) struct Decompressor(MessageBuffer);
 
 impl Decompressor {
-    /// Replaces the data in a frame by the decompressed messages that are complete after this
-    /// frame. Keeps the bytes of an incomplete message for the next call. Fails if a message has
-    /// more than `max` bytes after decompression.
-    pub(crate) fn decompress(
-        &mut self,
-        frame: Frame<Bytes>,
-        max: usize,
-    ) -> Result<Frame<Bytes>, Status> {
-        let data = match frame.into_data() {
-            Ok(data) => data,
-            Err(trailers) => return Ok(trailers),
-        };
+    /// Adds received data. [`next`](Self::next) must have returned `None` before.
+    pub(crate) fn push(&mut self, data: Bytes) {
         self.0.push(data);
-        let mut messages = BytesMut::new();
-        while let Some(message) = self.0.next() {
-            match message.first() {
-                Some(&COMPRESSED) => messages.extend_from_slice(&decompress(&message, max)?),
-                _ => messages.extend_from_slice(&message),
-            }
-        }
-        Ok(Frame::data(messages.freeze()))
+    }
+
+    /// Whether all received data has been processed.
+    pub(crate) fn needs_data(&self) -> bool {
+        self.0.needs_frame()
+    }
+
+    /// The next message with its prefix, if it is complete. Fails if it has more than `max` bytes after
+    /// decompression. One frame can hold many large messages, so each is decompressed when it is needed.
+    pub(crate) fn next(&mut self, max: usize) -> Option<Result<Bytes, Status>> {
+        let message = self.0.next()?;
+        Some(match message.first() {
+            Some(&COMPRESSED) => decompress(&message, max).map(Bytes::from),
+            _ => Ok(message),
+        })
     }
 }
 
@@ -136,9 +132,10 @@ mod tests {
     fn decompressed(stream: &[u8], step: usize, max: usize) -> Result<Vec<u8>, Status> {
         let (mut decompressor, mut messages) = (Decompressor::default(), Vec::new());
         for piece in stream.chunks(step) {
-            let frame = Frame::data(Bytes::copy_from_slice(piece));
-            let frame = decompressor.decompress(frame, max)?;
-            messages.extend(frame.into_data().unwrap());
+            decompressor.push(Bytes::copy_from_slice(piece));
+            while let Some(message) = decompressor.next(max) {
+                messages.extend(message?);
+            }
         }
         Ok(messages)
     }

@@ -291,6 +291,45 @@ impl MeteredRequest {
             .get_or_insert_with(|| clock.sleep(MESSAGE_TIMEOUT));
         deadline.as_mut().poll(cx).is_ready()
     }
+
+    /// The next frame as the client has sent it.
+    fn poll_received(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
+            if !self.has_timed_out(cx) {
+                return Poll::Pending;
+            }
+            self.server
+                .metrics
+                .count_rejection(RejectReason::RequestBytes);
+            return Poll::Ready(Some(Err(errors::DEADLINE_EXCEEDED.into())));
+        };
+
+        Poll::Ready(frame.map(|frame| {
+            let frame = frame?;
+            if let Some(data) = frame.data_ref() {
+                self.count(data)?;
+            }
+            Ok(frame)
+        }))
+    }
+
+    /// The next message of a compressed request, if it has been received.
+    fn next_decompressed(&mut self) -> Option<Result<Bytes, Status>> {
+        let (decompressor, reservation) = self.decompressor.as_deref_mut()?;
+        let message = decompressor.next(self.server.config.receive_bytes_max())?;
+        if let Ok(message) = &message
+            && !reservation.lock().try_resize(message.len())
+        {
+            self.server
+                .metrics
+                .count_rejection(RejectReason::RequestBytes);
+            return Some(Err(errors::TOO_MANY_REQUESTS.into()));
+        }
+        Some(message)
+    }
 }
 
 impl Body for MeteredRequest {
@@ -301,43 +340,26 @@ impl Body for MeteredRequest {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let this = &mut *self;
-        let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) else {
-            if !this.has_timed_out(cx) {
-                return Poll::Pending;
+        loop {
+            if let Some(message) = self.next_decompressed() {
+                return Poll::Ready(Some(message.map(Frame::data)));
             }
-            this.server
-                .metrics
-                .count_rejection(RejectReason::RequestBytes);
-            return Poll::Ready(Some(Err(errors::DEADLINE_EXCEEDED.into())));
-        };
-
-        Poll::Ready(frame.map(|frame| {
-            let frame = frame?;
-            if let Some(data) = frame.data_ref() {
-                this.count(data)?;
+            let frame = ready!(self.poll_received(cx));
+            if let Some((decompressor, _)) = self.decompressor.as_deref_mut()
+                && let Some(Ok(frame)) = &frame
+                && let Some(data) = frame.data_ref()
+            {
+                decompressor.push(data.clone());
+            } else {
+                return Poll::Ready(frame);
             }
-
-            match &mut this.decompressor {
-                None => Ok(frame),
-                Some(decompressor) => {
-                    let (decompressor, reservation) = &mut **decompressor;
-                    let max = this.server.config.receive_bytes_max();
-                    let frame = decompressor.decompress(frame, max)?;
-                    let bytes = frame.data_ref().map_or(0, Bytes::len);
-                    if bytes > 0 && !reservation.lock().try_resize(bytes) {
-                        let metrics = &this.server.metrics;
-                        metrics.count_rejection(RejectReason::RequestBytes);
-                        return Err(errors::TOO_MANY_REQUESTS.into());
-                    }
-                    Ok(frame)
-                }
-            }
-        }))
+        }
     }
 
     fn is_end_stream(&self) -> bool {
+        let decompressor = self.decompressor.as_deref();
         self.body.is_end_stream()
+            && decompressor.is_none_or(|(decompressor, _)| decompressor.needs_data())
     }
 
     fn size_hint(&self) -> SizeHint {

@@ -22,7 +22,15 @@ use super::{interceptor::MeteredRequest, length_prefix};
 
 /// Reads the message of a unary request, and the rest of the stream. Further messages are ignored.
 pub(crate) async fn read_message<M: Message + Default>(
+    body: impl Body<Data = Bytes, Error = Status> + Unpin,
+) -> Result<M, Status> {
+    read_checked_message(body, |_| Ok(())).await
+}
+
+/// Like [`read_message`], but `check` can refuse the message before it is decoded.
+pub(crate) async fn read_checked_message<M: Message + Default>(
     mut body: impl Body<Data = Bytes, Error = Status> + Unpin,
+    check: impl FnOnce(&[u8]) -> Result<(), Status>,
 ) -> Result<M, Status> {
     let (mut buffer, mut first) = (MessageBuffer::default(), None);
     while !body.is_end_stream()
@@ -34,7 +42,10 @@ pub(crate) async fn read_message<M: Message + Default>(
         }
     }
     match first {
-        Some(message) => decode(message),
+        Some(message) => {
+            check(&message[length_prefix::PREFIX_LEN..])?;
+            decode(message)
+        }
         None if buffer.is_empty() => Err(Status::internal("Missing request message.")),
         None => Err(unexpected_eof()),
     }
@@ -100,6 +111,11 @@ impl MessageBuffer {
             "the previous frame has not been consumed"
         );
         self.data = data;
+    }
+
+    /// Whether the latest frame has been consumed.
+    pub(super) fn needs_frame(&self) -> bool {
+        self.data.is_empty()
     }
 
     fn is_empty(&self) -> bool {
