@@ -83,6 +83,22 @@ impl Servers {
         self.memory_bytes("VmHWM:")
     }
 
+    /// Like [`Servers::peak_bytes`], as PSS: a page that several processes share, such as one of their
+    /// program, counts in parts. The system keeps no peak of that, so this takes the present shares.
+    pub(crate) fn proportional_peak_bytes(&self) -> Result<u64> {
+        let of_others = |pid| {
+            let size = |field| memory_bytes(pid, "smaps_rollup", field);
+            anyhow::Ok(size("Rss:")?.saturating_sub(size("Pss:")?))
+        };
+        let of_others: u64 = self
+            .pids
+            .iter()
+            .copied()
+            .map(of_others)
+            .sum::<Result<_>>()?;
+        Ok(self.peak_bytes()?.saturating_sub(of_others))
+    }
+
     /// Resets the peak.
     pub(crate) fn reset_peak(&self) -> Result<()> {
         for pid in &self.pids {
@@ -132,7 +148,10 @@ impl Servers {
     }
 
     fn memory_bytes(&self, field: &str) -> Result<u64> {
-        self.pids.iter().map(|pid| memory_bytes(*pid, field)).sum()
+        self.pids
+            .iter()
+            .map(|pid| memory_bytes(*pid, "status", field))
+            .sum()
     }
 }
 
@@ -201,8 +220,8 @@ fn cpu(_pid: u32) -> Result<Duration> {
     anyhow::bail!("the benchmarks need Linux")
 }
 
-fn memory_bytes(pid: u32, field: &str) -> Result<u64> {
-    let path = format!("/proc/{pid}/status");
+fn memory_bytes(pid: u32, file: &str, field: &str) -> Result<u64> {
+    let path = format!("/proc/{pid}/{file}");
     let status = fs::read_to_string(&path).context(path)?;
     let line = status.lines().find_map(|line| line.strip_prefix(field));
     let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));

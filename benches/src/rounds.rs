@@ -40,6 +40,15 @@ pub(crate) struct Contender {
 }
 
 impl Contender {
+    /// The system with this program, or with its own if there is none.
+    pub(crate) fn with_program(system: System, program: Option<PathBuf>) -> Result<Self> {
+        if program.is_some() {
+            Ok(Self { system, program })
+        } else {
+            Self::own(system)
+        }
+    }
+
     /// A system with its default program, which is built or downloaded now, before any measurement.
     pub(crate) fn own(system: System) -> Result<Self> {
         let program = system.program()?;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use clap::{Args, value_parser};
+use clap::Args;
 
 use crate::{
     growth::workloads::{Comparison, Plan, Report, Trial},
@@ -20,11 +20,14 @@ const REPORT_FILE: &str = "workloads.md";
 #[derive(Args, Debug)]
 pub(crate) struct Workloads {
     /// Run the seeds from 1 to this number
-    #[arg(long, default_value_t = 40, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 40)]
     count: u64,
     /// Run only these seeds
     #[arg(long, value_delimiter = ',', conflicts_with = "count")]
     seeds: Vec<u64>,
+    /// Also run the seeds from 1 to this number with a slow disk, a paused member or many logins
+    #[arg(long, default_value_t = 4)]
+    stressed: u64,
     /// Describe the workloads without running them
     #[arg(long)]
     list: bool,
@@ -48,48 +51,54 @@ pub(crate) struct Workloads {
 impl Workloads {
     pub(crate) fn run(self) -> Result<()> {
         if self.list {
-            for seed in self.seeds() {
-                announce(seed);
+            for plan in self.plans() {
+                announce(plan);
             }
             return Ok(());
         }
 
-        let catena = contender(System::Catena, self.store.clone())?;
+        let catena = Contender::with_program(System::Catena, self.store.clone())?;
         let gateway = self.gateway.as_ref().or(catena.program.as_ref());
         let gateway = gateway.context("the gateway has no program")?;
         if self.only_catena {
-            for seed in self.seeds() {
-                run_trial(announce(seed), &catena, gateway)?;
+            for plan in self.plans() {
+                run_trial(announce(plan), &catena, gateway)?;
             }
             return Ok(());
         }
         self.compare_all(&catena, gateway)
     }
 
-    fn seeds(&self) -> Vec<u64> {
-        if self.seeds.is_empty() {
+    fn plans(&self) -> Vec<Plan> {
+        let seeds = if self.seeds.is_empty() {
             (1..=self.count).collect()
         } else {
             self.seeds.clone()
-        }
+        };
+        let stressed = (1..=self.stressed).map(Plan::stressed);
+        seeds.into_iter().map(Plan::draw).chain(stressed).collect()
     }
 
     /// Saves the report after each workload, so that an interruption loses no results.
     fn compare_all(&self, catena: &Contender, gateway: &Path) -> Result<()> {
-        let etcd = contender(System::Etcd37, self.etcd.clone())?;
+        let etcd = Contender::with_program(System::Etcd37, self.etcd.clone())?;
         let machine = Machine::detect_with(self.store.clone().or_else(program::prebuilt))?;
         let page = |report: &Report| format!("# Seeded workloads\n\n{machine}\n\n{report}");
 
         let mut report = Report::default();
-        for seed in self.seeds() {
-            match compare(announce(seed), catena, &etcd, gateway) {
+        for plan in self.plans() {
+            match compare(announce(plan), catena, &etcd, gateway) {
                 Ok(comparison) => {
                     println!("{comparison}");
-                    report.comparisons.push(comparison);
+                    if plan.is_stressed() {
+                        report.stressed.push(comparison);
+                    } else {
+                        report.comparisons.push(comparison);
+                    }
                 }
                 Err(error) => {
-                    println!("Seed {seed}: aborted: {error:#}");
-                    report.aborted.push(seed);
+                    println!("Seed {}: aborted: {error:#}", plan.seed);
+                    report.aborted.push(plan.seed);
                 }
             }
             self.output.save(REPORT_FILE, &page(&report))?;
@@ -105,18 +114,9 @@ impl Workloads {
     }
 }
 
-fn contender(system: System, program: Option<PathBuf>) -> Result<Contender> {
-    if program.is_some() {
-        Ok(Contender { system, program })
-    } else {
-        Contender::own(system)
-    }
-}
-
-/// Draws a workload, and prints its description.
-fn announce(seed: u64) -> Plan {
-    let plan = Plan::draw(seed);
-    println!("{seed}. {plan}");
+/// Prints the description of a workload.
+fn announce(plan: Plan) -> Plan {
+    println!("{}. {plan}", plan.seed);
     plan
 }
 

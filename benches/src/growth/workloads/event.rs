@@ -15,6 +15,7 @@ use super::{
     members::Members,
     plan::{DURATION, EVENT_TIME, Event},
     state::{Outage, State},
+    stress,
 };
 
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -44,6 +45,7 @@ pub(super) async fn run(client: &Client, members: &mut Members) -> Result<()> {
             data::compact(client).await
         }
         Event::Expiry { leases } => expire(client, leases).await,
+        Event::Stress(stress) => stress::during_clients(stress, state, &members.cluster).await,
     }
 }
 

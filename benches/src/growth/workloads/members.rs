@@ -91,7 +91,7 @@ impl Members {
 
         let (_, process) = endpoints(member)?;
         self.total_cpu += process.sample()?.servers;
-        self.peak_bytes[index] = self.peak_bytes[index].max(process.peak_bytes()?);
+        self.peak_bytes[index] = self.peak_bytes[index].max(process.proportional_peak_bytes()?);
         Ok(())
     }
 }

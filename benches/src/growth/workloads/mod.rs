@@ -15,6 +15,7 @@ mod members;
 mod plan;
 mod report;
 mod state;
+mod stress;
 mod trial;
 
 pub(crate) use plan::Plan;

@@ -37,7 +37,7 @@ const KEY_COST_BYTES: usize = 400;
 /// A workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
-    pub(super) seed: u64,
+    pub(crate) seed: u64,
     pub(super) data: Data,
     pub(super) clients: Clients,
     pub(super) event: Event,
@@ -82,6 +82,21 @@ pub(super) enum Event {
     Reconnect,
     Compaction,
     Expiry { leases: usize },
+    Stress(Stress),
+}
+
+/// An event whose cost is not that of the store, so that only its failures are compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stress {
+    /// Many large puts while each sync takes this long.
+    SlowDisk {
+        sync: Duration,
+    },
+    /// Reads time out while a member is paused.
+    Pause {
+        member: usize,
+    },
+    Logins,
 }
 
 impl Plan {
@@ -94,6 +109,27 @@ impl Plan {
             clients: Clients::draw(&mut rng, &data),
             event: Event::draw(&mut rng),
         }
+    }
+
+    /// The workload of a seed, with a [`Stress`] in place of its event. Consecutive seeds get each kind.
+    pub(crate) fn stressed(seed: u64) -> Self {
+        let slow_disk = |millis| Stress::SlowDisk {
+            sync: Duration::from_millis(millis),
+        };
+        let kinds = [
+            Stress::Logins,
+            slow_disk(20),
+            slow_disk(200),
+            Stress::Pause { member: FOLLOWER },
+        ];
+        Self {
+            event: Event::Stress(kinds[seed as usize % kinds.len()]),
+            ..Self::draw(seed)
+        }
+    }
+
+    pub(crate) fn is_stressed(&self) -> bool {
+        matches!(self.event, Event::Stress(_))
     }
 
     /// How often each of `listers` clients lists the objects.
@@ -238,6 +274,13 @@ impl fmt::Display for Event {
             Self::Reconnect => f.write_str("All clients reconnect"),
             Self::Compaction => f.write_str("The history is compacted"),
             Self::Expiry { leases } => write!(f, "{} leases expire", grouped(leases)),
+            Self::Stress(Stress::SlowDisk { sync }) => {
+                write!(f, "Large puts meet syncs of {sync:?}")
+            }
+            Self::Stress(Stress::Pause { .. }) => {
+                f.write_str("Reads time out while a follower is paused")
+            }
+            Self::Stress(Stress::Logins) => f.write_str("Many clients log in at once"),
         }
     }
 }

@@ -9,6 +9,8 @@ use crate::{
 };
 
 const MEDIAN_CPU_GOAL: f64 = 0.4;
+const WORST_CPU_GOAL: f64 = 0.6;
+const MEMORY_GOAL: f64 = 0.7;
 /// A lower p99 meets the goal, even if etcd's is lower still.
 const GOOD_P99: Duration = Duration::from_millis(20);
 const WORST_SHOWN: usize = 5;
@@ -68,6 +70,8 @@ impl fmt::Display for Comparison {
 #[derive(Debug, Default)]
 pub(crate) struct Report {
     pub(crate) comparisons: Vec<Comparison>,
+    /// The workloads with a stress, of which only the failures count.
+    pub(crate) stressed: Vec<Comparison>,
     /// The seeds without a result, for example because a member crashed.
     pub(crate) aborted: Vec<u64>,
 }
@@ -93,8 +97,8 @@ impl Report {
         let p99 = self.spread(Comparison::p99_ratio)?;
         Some([
             ("CPU time, median", MEDIAN_CPU_GOAL, cpu.median),
-            ("CPU time, worst", 1.0, cpu.high),
-            ("peak memory, worst", 1.0, memory.high),
+            ("CPU time, worst", WORST_CPU_GOAL, cpu.high),
+            ("peak memory, worst", MEMORY_GOAL, memory.high),
             ("p99 of the bystander, worst", 1.0, p99.high),
         ])
     }
@@ -106,7 +110,11 @@ impl Report {
             "| over {count} workloads | goal | result | verdict |\n|---|--:|--:|---|"
         )?;
 
-        let failures = self.comparisons.iter().map(Comparison::excess_failures);
+        let failures = self
+            .comparisons
+            .iter()
+            .chain(&self.stressed)
+            .map(Comparison::excess_failures);
         let failures = failures.sum::<usize>() + self.aborted.len();
         writeln!(
             f,
@@ -177,13 +185,35 @@ impl Report {
         }
         Ok(())
     }
+
+    fn write_stressed(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.stressed.is_empty() {
+            return Ok(());
+        }
+        writeln!(
+            f,
+            "\n## Under stress\n\n| seed | event | failures |\n|--:|---|--:|"
+        )?;
+        for Comparison { plan, catena, etcd } in &self.stressed {
+            writeln!(
+                f,
+                "| {} | {} | {} / {} |",
+                plan.seed,
+                plan.event,
+                catena.failure_count(),
+                etcd.failure_count()
+            )?;
+        }
+        Ok(())
+    }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.write_goals(f)?;
         self.write_worst(f)?;
-        self.write_all(f)
+        self.write_all(f)?;
+        self.write_stressed(f)
     }
 }
 
@@ -217,7 +247,7 @@ mod tests {
         });
         Report {
             comparisons: comparisons.collect(),
-            aborted: Vec::new(),
+            ..Report::default()
         }
     }
 
@@ -237,8 +267,11 @@ mod tests {
 
         assert_has(&report, "| failures | 0 | 0 | met |");
         assert_has(&report, "| CPU time, median | ≤ 0.4 | 0.30 | met |");
-        assert_has(&report, "| CPU time, worst | ≤ 1 | 1.50 | **missed** |");
-        assert_has(&report, "| peak memory, worst | ≤ 1 | 2.00 | **missed** |");
+        assert_has(&report, "| CPU time, worst | ≤ 0.6 | 1.50 | **missed** |");
+        assert_has(
+            &report,
+            "| peak memory, worst | ≤ 0.7 | 2.00 | **missed** |",
+        );
     }
 
     #[test]

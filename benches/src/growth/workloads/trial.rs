@@ -16,6 +16,7 @@ use super::{
     members::{Members, Usage},
     plan::Plan,
     state::{Failures, State},
+    stress,
 };
 use crate::{
     growth::{allow_connections, mib, millis},
@@ -69,6 +70,7 @@ impl Trial {
         state.finished.set(())?;
         tasks.lease_holders.join_all().await;
         let latencies = bystander.await??;
+        operator.check(stress::after_clients(&state, &members.cluster).await);
 
         let failures = state.failures().clone();
         Ok(Self {
