@@ -13,6 +13,7 @@
 //! - [`etcd_benchmark`]: three members under etcd's own load generator;
 //! - [`scenario`]: watch latency, memory, maintenance, snapshots;
 //! - [`growth`]: cost and memory with many keys, watchers, connections or leases, and a long log;
+//! - [`kubernetes`]: three members under a real kube-apiserver;
 //! - [`large_store`]: disk space and maintenance with gigabytes of data;
 //! - [`micro`]: the components of a request;
 //! - [`services`]: the gateway and the user service compared with minimal servers;
@@ -59,6 +60,7 @@ mod micro;
 
 mod causes;
 mod etcd_benchmark;
+mod kubernetes;
 mod large_store;
 mod mesh;
 mod nacos;
@@ -77,8 +79,8 @@ use mimalloc::MiMalloc;
 
 use crate::{
     command::{
-        Audit, Causes, EtcdBenchmark, Failover, Full, Growth, Idle, Large, Mesh, Micro, Nacos, One,
-        Orders, Proxy, Quick, Scenarios, Services, SoakRun, Spans,
+        Audit, Causes, EtcdBenchmark, Failover, Full, Growth, Idle, Kubernetes, Large, Mesh, Micro,
+        Nacos, One, Orders, Proxy, Quick, Scenarios, Services, SoakRun, Spans,
     },
     scratch::Scratch,
 };
@@ -112,6 +114,9 @@ enum Command {
     /// Disk space and maintenance of a store of 4 GB, compared with etcd; writes a report to
     /// benches/results
     Large(Large),
+    /// Three members under a real kube-apiserver with 100 and 1,000 simulated nodes, about 12 minutes; writes
+    /// the report to benches/results
+    Kubernetes(Kubernetes),
     /// One operation on one system
     One(One),
     /// Scenarios on one system: watchers, a Kubernetes-like mix, a long history, a snapshot
@@ -170,6 +175,7 @@ fn main() -> Result<()> {
         Command::Audit(audit) => audit.run(),
         Command::Failover(failover) => failover.run(),
         Command::Large(large) => large.run(),
+        Command::Kubernetes(kubernetes) => kubernetes.run(),
         Command::One(one) => one.run(),
         Command::Scenarios(scenarios) => scenarios.run(),
         Command::Growth(growth) => growth.run(),

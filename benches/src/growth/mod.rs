@@ -232,7 +232,7 @@ fn allow_connections(count: usize) -> Result<()> {
     process::allow_files(count as u64 + OTHER_FILES)
 }
 
-fn mib(bytes: u64) -> f64 {
+pub(crate) fn mib(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }
 
@@ -245,7 +245,7 @@ fn millis(time: Duration) -> f64 {
 }
 
 /// Formats a number with thousands separators.
-fn grouped(count: usize) -> String {
+pub(crate) fn grouped(count: usize) -> String {
     let digits = count.to_string();
     let groups = digits.as_bytes().rchunks(3).rev();
     let groups = groups.map(|group| String::from_utf8_lossy(group).into_owned());
