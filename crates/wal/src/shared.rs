@@ -1,7 +1,7 @@
 //! State that is shared between the handles of a log and its writer.
 
 use catena_runtime::watch;
-use std::{collections::VecDeque, future::poll_fn, pin::pin};
+use std::{collections::VecDeque, future::poll_fn, pin::pin, sync::atomic::AtomicBool};
 
 use parking_lot::Mutex;
 use tokio::sync::{AcquireError, Notify, Semaphore, SemaphorePermit};
@@ -46,6 +46,8 @@ pub(crate) struct Shared {
     pub(crate) queue_room: Semaphore,
     /// Capacity of the queue, in bytes.
     pub(crate) queue_bytes: usize,
+    /// Whether the last sync was slow.
+    pub(crate) has_slow_syncs: AtomicBool,
     /// Why the log ended; `None` while it is open.
     pub(crate) ended: watch::Sender<Option<Error>>,
 }
@@ -70,6 +72,7 @@ impl Shared {
             wake: Notify::new(),
             queue_room: Semaphore::new(queue_bytes),
             queue_bytes,
+            has_slow_syncs: AtomicBool::new(false),
             ended: watch::Sender::new(None),
         }
     }

@@ -3,7 +3,7 @@
 use std::{
     future::Future,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -318,6 +318,11 @@ impl Wal {
     /// The durations of writes, including their syncs.
     pub fn write_timer(&self) -> &OperationTimer {
         &self.write_timer
+    }
+
+    /// Whether the last sync took more than a few milliseconds.
+    pub fn has_slow_syncs(&self) -> bool {
+        self.shared.has_slow_syncs.load(Ordering::Relaxed)
     }
 
     /// The error that ended the log, if it has failed.

@@ -119,7 +119,7 @@ impl Batcher {
 
     /// Sends the waiting proposals, if a leader is known and no delay applies.
     fn send_batches(&mut self) {
-        while !self.waiting.is_empty() && self.in_flight.len() < IN_FLIGHT_MAX {
+        while !self.waiting.is_empty() && self.in_flight.len() < self.in_flight_max() {
             let Some(destination) = self.destination() else {
                 return;
             };
@@ -130,6 +130,17 @@ impl Batcher {
             let proposals = self.take_batch();
             let sent = delivery::send(self.shared.clone(), proposals, destination);
             self.in_flight.push(Box::pin(sent));
+        }
+    }
+
+    /// A single member with a slow disk would gain nothing from a second batch, which only waits for the
+    /// sync of the first one. Later proposals would then wait for both.
+    fn in_flight_max(&self) -> usize {
+        let applier = &self.shared.applier;
+        if applier.single_member.is_single() && applier.wal.has_slow_syncs() {
+            1
+        } else {
+            IN_FLIGHT_MAX
         }
     }
 
@@ -170,7 +181,7 @@ impl Batcher {
 
     fn take_batch(&mut self) -> Vec<Proposal> {
         self.record_delay();
-        let count = next_batch_len(&self.waiting, self.admission.bytes());
+        let count = next_batch_len(&self.waiting, self.admission.bytes() / self.in_flight_max());
         self.waiting.drain(..count).collect()
     }
 
@@ -198,7 +209,7 @@ impl Batcher {
 
     /// When to try to send again, unless another event comes first.
     fn next_send(&self, now: Duration) -> Option<Duration> {
-        if self.in_flight.len() >= IN_FLIGHT_MAX {
+        if self.in_flight.len() >= self.in_flight_max() {
             return None;
         }
         if self.is_paused() {
@@ -264,10 +275,10 @@ impl Batcher {
 
 /// How many of the waiting proposals, oldest first, go into the next batch.
 ///
-/// A batch grows with the `unanswered_bytes` of all proposals. Otherwise, a disk with slow syncs would
-/// limit the bytes per second.
-fn next_batch_len(waiting: &VecDeque<Proposal>, unanswered_bytes: usize) -> usize {
-    let bytes_max = (unanswered_bytes / IN_FLIGHT_MAX).clamp(BATCH_BYTES_MIN, BATCH_BYTES_MAX);
+/// A batch grows with `share_bytes`, its share of the proposals without an answer. Otherwise, a disk with
+/// slow syncs would limit the bytes per second.
+fn next_batch_len(waiting: &VecDeque<Proposal>, share_bytes: usize) -> usize {
+    let bytes_max = share_bytes.clamp(BATCH_BYTES_MIN, BATCH_BYTES_MAX);
     let Some(oldest) = waiting.front() else {
         return 0;
     };
@@ -307,7 +318,7 @@ mod tests {
         for (waiting, expected) in [(3, 2), (20, 10), (400, 41)] {
             let queue = (0..waiting).map(|_| proposal(100_000, Duration::ZERO));
             assert_eq!(
-                next_batch_len(&queue.collect(), waiting * 100_000),
+                next_batch_len(&queue.collect(), waiting * 100_000 / IN_FLIGHT_MAX),
                 expected
             );
         }

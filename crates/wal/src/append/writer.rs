@@ -1,7 +1,11 @@
 //! The writer: takes queued appends, writes them as one batch, syncs once, and runs their callbacks
 //! in order.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use catena_runtime::{File, Runtime};
 
@@ -64,8 +68,6 @@ pub(crate) struct Writer {
     segment_is_empty: bool,
     /// The moving average of the sizes of batches.
     average_bytes: u64,
-    /// Duration of the last sync.
-    last_sync: Duration,
     /// Times each batch, from its write to the end of its sync.
     pub(crate) timer: OperationTimer,
     /// The lock file. It stays locked until the last write is done.
@@ -135,7 +137,6 @@ impl Writer {
             index_updates: Vec::new(),
             segment_is_empty: false,
             average_bytes: 0,
-            last_sync: Duration::ZERO,
             timer: OperationTimer::new(runtime.clock.clone()),
             lock,
         };
@@ -147,7 +148,7 @@ impl Writer {
     /// Whether the next write is expected to be fast.
     pub(crate) fn is_fast(&self) -> bool {
         let end = self.tail.end.offset + NEARLY_FULL_BYTES;
-        self.last_sync <= FAST_SYNC_MAX && end <= self.options.segment_bytes
+        !self.shared.has_slow_syncs.load(Ordering::Relaxed) && end <= self.options.segment_bytes
     }
 
     /// Writes all queued appends.
@@ -288,9 +289,12 @@ impl Writer {
                 .sync()
                 .map_err(Error::io("sync", &segment.path))?;
             self.watermark = self.tail.end.offset;
-            self.last_sync = self.runtime.clock.now().saturating_sub(began);
+            let took = self.runtime.clock.now().saturating_sub(began);
+            self.shared
+                .has_slow_syncs
+                .store(took > FAST_SYNC_MAX, Ordering::Relaxed);
             if let Some(observer) = &self.options.observer {
-                observer.synced(self.last_sync, bytes);
+                observer.synced(took, bytes);
             }
         }
 
