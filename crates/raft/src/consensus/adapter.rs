@@ -46,6 +46,8 @@ pub(crate) struct OpenraftAdapter<C: TypeConfig> {
     pub(crate) contact_timeout: Duration,
     /// How long the answer to a heartbeat waits for the sync of earlier entries.
     pub(crate) heartbeat_wait: Duration,
+    /// How long an answer to entries waits for the next one, if it repeats the one before.
+    pub(crate) repeated_answer_delay: Duration,
     /// A member whose sync takes longer answers no heartbeat, because it is of no use to its leader.
     pub(crate) sync_wait_max: Duration,
     /// How long the receiver of a snapshot waits for the next part.

@@ -24,6 +24,7 @@ use super::{
 use crate::{
     history::HistoryGuard,
     leadership::LeaderContact,
+    replication::RepeatedAnswers,
     runtime::{blocking, timeout},
     storage::{SnapshotData, position},
     types::{SnapshotMeta, TypeConfig, Vote},
@@ -213,23 +214,29 @@ pub(crate) async fn receive_entries<C: TypeConfig>(
     );
 
     let answers = adapter.raft.stream_append(requests);
+    let mut repeated = RepeatedAnswers::new(
+        adapter.applier.runtime.clock.clone(),
+        adapter.repeated_answer_delay,
+    );
     drop(adapter);
     pin_mut!(answers);
 
     let stopped = stop.stopped();
     pin_mut!(stopped);
     loop {
-        let answer = tokio::select! {
+        let due = tokio::select! {
             biased;
-            answer = answers.next() => answer,
+            answer = answers.next() => match answer {
+                Some(Ok(answer)) => repeated.push(wire::encode_message(&AppendResponse::new(&answer))),
+                Some(Err(_)) | None => return,
+            },
             _ = &mut stopped => return,
+            delayed = repeated.delay_ends() => [delayed, None],
         };
-        let Some(Ok(answer)) = answer else {
-            return;
-        };
-        let answer = wire::encode_message(&AppendResponse::new(&answer));
-        if tx.send(answer).await.is_err() {
-            return;
+        for answer in due.into_iter().flatten() {
+            if tx.send(answer).await.is_err() {
+                return;
+            }
         }
     }
 }

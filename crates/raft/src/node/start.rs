@@ -100,6 +100,7 @@ pub(crate) async fn start<C: TypeConfig>(
         id: config.identity.member_id,
         accepted_heartbeat: LeaderContact::new(applier.runtime.clock.clone()),
         contact_timeout: 2 * config.election,
+        repeated_answer_delay: config.heartbeat,
         heartbeat_wait: config.heartbeat / 2,
         sync_wait_max: config.total_request_timeout(),
         snapshot_timeout: openraft_config.install_snapshot_timeout(),

@@ -12,7 +12,8 @@
 //! **Commit index.** openraft sends each new commit index in a separate request without entries.
 //! If entries follow at once, they carry the commit index as well, so such a request waits for them
 //! up to 1 ms ([`deferred_commit`]). It does not wait if the follower's clients wait for this
-//! commit ([`CommitNotify`]).
+//! commit ([`CommitNotify`]). The follower's answer to it waits for the next answer
+//! ([`RepeatedAnswers`]).
 //!
 //! **Members that are far behind** read the log from files, or receive a snapshot if the entries
 //! they need are purged. Both compete with client writes for the same CPU, disks and network, so a
@@ -24,6 +25,7 @@ mod commit_notify;
 mod deferred_commit;
 mod heartbeat_answers;
 mod raft_client;
+mod repeated_answers;
 mod send_snapshot;
 
 #[cfg(test)]
@@ -32,3 +34,4 @@ pub(crate) use catch_up_limiter::{CatchUpLimiter, Throttle};
 pub(crate) use commit_notify::CommitNotify;
 pub(crate) use heartbeat_answers::HeartbeatAnswers;
 pub(crate) use raft_client::RaftClientFactory;
+pub(crate) use repeated_answers::RepeatedAnswers;
