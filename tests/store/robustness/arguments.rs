@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use framework::{Target, programs::Release};
 
 /// Arguments of selected runs.
@@ -18,6 +18,8 @@ pub(crate) struct Arguments {
     pub(crate) members: Option<usize>,
     /// Whether the runs use TLS and authentication.
     pub(crate) secure: bool,
+    /// Whether some members run the previous release.
+    pub(crate) mixed: bool,
     /// The seed of the first run; the following runs have the next seeds.
     pub(crate) seed: u64,
     /// Where to store the histories and logs of runs that did not pass.
@@ -27,17 +29,18 @@ pub(crate) struct Arguments {
 }
 
 /// Printed after an invalid argument.
-const USAGE: &str = "--runs N [--target catena|etcd-3.7.1|etcd-3.5.1] [--fault NAME] [--members 1|3] [--secure] [--seed S] [--keep DIR] [--report FILE]";
+const USAGE: &str = "--runs N [--target catena|etcd-3.7.1|etcd-3.5.1] [--fault NAME] [--members 1|3] [--secure] [--mixed] [--seed S] [--keep DIR] [--report FILE]";
 
 impl Arguments {
     /// Parses the arguments. Returns `None` if they are those of the test harness.
     pub(crate) fn parse(words: &[String]) -> Result<Option<Self>> {
-        const FLAGS: [&str; 8] = [
+        const FLAGS: [&str; 9] = [
             "--runs",
             "--target",
             "--fault",
             "--members",
             "--secure",
+            "--mixed",
             "--seed",
             "--keep",
             "--report",
@@ -53,6 +56,7 @@ impl Arguments {
             fault: None,
             members: None,
             secure: false,
+            mixed: false,
             seed: 1,
             keep: None,
             report: None,
@@ -60,14 +64,21 @@ impl Arguments {
 
         let mut words = words.iter();
         while let Some(word) = words.next() {
-            if word == "--secure" {
-                arguments.secure = true;
-                continue;
+            match word.as_str() {
+                "--secure" => arguments.secure = true,
+                "--mixed" => arguments.mixed = true,
+                _ => {
+                    let missing = || format!("{word} requires a value; {USAGE}");
+                    arguments.set(word, words.next().with_context(missing)?)?;
+                }
             }
-            let value = words
-                .next()
-                .with_context(|| format!("{word} requires a value; {USAGE}"))?;
-            arguments.set(word, value)?;
+        }
+
+        if arguments.mixed {
+            ensure!(
+                arguments.target.is_catena() && *arguments.members.get_or_insert(3) == 3,
+                "--mixed needs three members of Catena"
+            );
         }
         Ok(Some(arguments))
     }

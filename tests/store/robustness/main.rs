@@ -9,6 +9,7 @@
 //! tests/run robustness                     the 25 runs of CI
 //! tests/run robustness --runs 300       random runs
 //! … --runs 300 --secure                                     with TLS on all ports, and passwords
+//! … --runs 40 --mixed                                       some members run the previous release
 //! … --runs 10 --target etcd-3.5.1 --fault powercut-slow-fsync --members 1
 //! … --runs 1 --fault kill-leader --seed 7 --keep DIR       stores the logs of failed runs
 //! … --fault upgrade                                         builds the previous release first
@@ -34,6 +35,7 @@ mod arguments;
 mod fault;
 mod fault_record;
 mod load;
+mod mix;
 mod plan;
 mod process;
 mod run;

@@ -6,6 +6,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use crate::{
     arguments::Arguments,
     fault::{self, Fault},
+    mix::Mix,
     run::Plan,
 };
 
@@ -63,6 +64,7 @@ pub(crate) fn ci() -> Vec<Plan> {
             .map(|name| fault::named(name).expect("the table names faults that exist"))
             .collect(),
         secure: number >= CI.len(),
+        mix: None,
         seed: number as u64 + 1,
     };
     CI.iter().chain(&CI_SECURE).enumerate().map(plan).collect()
@@ -87,7 +89,7 @@ pub(crate) fn selected(arguments: &Arguments, number: usize) -> anyhow::Result<P
                 arguments.target
             );
             anyhow::ensure!(
-                !arguments.secure || fault.first_program.is_none(),
+                !arguments.secure || !fault.is_upgrade,
                 "{name} is not possible with --secure"
             );
             (members, vec![fault])
@@ -103,6 +105,7 @@ pub(crate) fn selected(arguments: &Arguments, number: usize) -> anyhow::Result<P
         members,
         faults,
         secure: arguments.secure,
+        mix: arguments.mixed.then(|| Mix::of_seed(seed)),
         seed,
     })
 }
@@ -112,7 +115,7 @@ fn draw(random: &mut StdRng, members: usize, is_catena: bool) -> Vec<Fault> {
     let fitting: Vec<_> = fault::all()
         .into_iter()
         .filter(|fault| fault.fits(members, is_catena) && !fault.loses_writes)
-        .filter(|fault| fault.first_program.is_none())
+        .filter(|fault| !fault.is_upgrade)
         .collect();
     let first = *fitting
         .choose(random)

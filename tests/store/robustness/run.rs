@@ -26,6 +26,7 @@ use tokio::{
 use crate::{
     fault::Fault,
     fault_record::{ProvenFault, UnprovenFault},
+    mix::Mix,
     testbed::{Isolation, Testbed},
     users,
 };
@@ -51,6 +52,8 @@ pub(crate) struct Plan {
     pub(crate) faults: Vec<Fault>,
     /// Whether members use TLS on all ports, and clients use TLS and a password.
     pub(crate) secure: bool,
+    /// The releases of the members, if some run the previous one.
+    pub(crate) mix: Option<Mix>,
     /// The seed of all random choices.
     pub(crate) seed: u64,
 }
@@ -101,6 +104,12 @@ impl Plan {
     pub(crate) fn isolation(&self) -> Isolation {
         let isolations = self.faults.iter().map(|fault| fault.isolation);
         isolations.max().unwrap_or(Isolation::None)
+    }
+
+    /// Whether this member starts with the previous release.
+    pub(crate) fn is_previous_release(&self, index: usize) -> bool {
+        self.faults.iter().any(|fault| fault.is_upgrade)
+            || self.mix.is_some_and(|mix| index < mix.previous_members)
     }
 
     /// Whether acknowledged writes must be lost.
@@ -157,9 +166,7 @@ async fn interruption() -> Error {
 }
 
 async fn execute(plan: &Plan, keep: Option<&Path>) -> Result<Report> {
-    let program = plan.faults.iter().find_map(|fault| fault.first_program);
-    let program = program.map(|build| build()).transpose()?;
-    let mut testbed = Testbed::start(plan, program).await?;
+    let mut testbed = Testbed::start(plan).await?;
     let ended = timeout(RUN_TIMEOUT, inject_faults(plan, &mut testbed)).await;
     let ended = ended
         .context("the run exceeded its time limit")
@@ -182,6 +189,9 @@ async fn inject_faults(plan: &Plan, testbed: &mut Testbed) -> Result<()> {
         .wait_for_operations(200)
         .await
         .context("before any fault")?;
+    if let Some(mix) = plan.mix {
+        testbed.move_leader(mix.leader).await?;
+    }
 
     for fault in &plan.faults {
         let injected = (fault.inject)(testbed).await;

@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use crate::run::{Plan, Report, RunResult};
+use crate::{
+    mix::Mix,
+    run::{Plan, Report, RunResult},
+};
 
 /// All runs so far.
 #[derive(Default)]
@@ -55,6 +58,7 @@ impl fmt::Display for Summary {
         for (plan, report) in &self.runs {
             let mut names = BTreeSet::from_iter(plan.faults.iter().map(|fault| fault.name));
             names.extend(plan.secure.then_some("with TLS and passwords"));
+            names.extend(plan.mix.map(Mix::name));
             for name in names {
                 rows.entry(name).or_default().add(plan, report);
             }

@@ -1,13 +1,18 @@
 //! A cluster under load with its disks and its network, and the record of the injected faults.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
+use catena_api::etcd::etcdserverpb::MoveLeaderRequest;
 use checker::{
     history::{MemberInfo, Meta, ProcessEvent, Recorder},
     workload::{Settings, Workload},
 };
-use framework::{Cluster, Placement, Security, Setup, Target, programs::Release, wait_until};
+use framework::{
+    Cluster, Placement, Security, Setup, Target,
+    programs::{Release, previous_store},
+    wait_until,
+};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -85,8 +90,10 @@ pub(crate) struct Testbed {
 }
 
 impl Testbed {
-    /// Starts the cluster and its load. `program` replaces that of the target.
-    pub(crate) async fn start(plan: &Plan, program: Option<PathBuf>) -> Result<Self> {
+    /// Starts the cluster and its load.
+    pub(crate) async fn start(plan: &Plan) -> Result<Self> {
+        let needs_previous = plan.is_previous_release(0);
+        let previous = needs_previous.then(previous_store).transpose()?;
         let (target, members, isolation, seed) =
             (plan.target, plan.members, plan.isolation(), plan.seed);
         let work = machine::work_dir()?;
@@ -116,7 +123,7 @@ impl Testbed {
             launcher: net
                 .as_ref()
                 .map_or(Vec::new(), |net| net.launcher(&Network::host_of(index))),
-            program: program.clone(),
+            program: previous.clone().filter(|_| plan.is_previous_release(index)),
         });
 
         let mut setup = Setup::new(target, members)
@@ -214,6 +221,20 @@ impl Testbed {
     /// Returns the index of the leader.
     pub(crate) async fn leader(&self) -> Result<usize> {
         self.cluster.leader().await
+    }
+
+    /// Makes this member the leader.
+    pub(crate) async fn move_leader(&self, to: usize) -> Result<()> {
+        wait_until("the leader moves", OPERATIONS_TIMEOUT, async || {
+            let status = self.endpoint(to).ok()?.client.status().await.ok()?;
+            let request = MoveLeaderRequest {
+                target_id: status.header?.member_id,
+            };
+            let leader = self.endpoint(self.leader().await.ok()?).ok()?;
+            let mut service = leader.client.maintenance();
+            service.move_leader(request).await.ok().map(drop)
+        })
+        .await
     }
 
     /// Returns the index of a random follower, or 0 if there is only one member.

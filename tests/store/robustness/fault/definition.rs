@@ -1,7 +1,5 @@
 //! The definition of a fault.
 
-use std::path::PathBuf;
-
 use anyhow::Result;
 use futures_util::future::LocalBoxFuture;
 
@@ -25,9 +23,8 @@ pub(crate) struct Fault {
     pub(crate) replaces_members: bool,
     /// Whether acknowledged writes must be lost. This proves that the checker detects it.
     pub(crate) loses_writes: bool,
-    /// Returns the program that the members start with, if not that of the target. Such a fault
-    /// runs only if it is selected by name.
-    pub(crate) first_program: Option<fn() -> Result<PathBuf>>,
+    /// Whether all members start with the previous release. Such a fault runs only if it is selected by name.
+    pub(crate) is_upgrade: bool,
     /// Injects the fault.
     pub(crate) inject: Inject,
 }
@@ -42,7 +39,7 @@ macro_rules! fault {
             catena_only: false,
             replaces_members: false,
             loses_writes: false,
-            first_program: None,
+            is_upgrade: false,
             inject: |testbed| Box::pin($function(testbed)),
         }
     };
@@ -74,9 +71,9 @@ impl Fault {
         self
     }
 
-    /// The members start with another program.
-    pub(super) const fn starts_from(mut self, program: fn() -> Result<PathBuf>) -> Self {
-        self.first_program = Some(program);
+    /// The members start with the previous release.
+    pub(super) const fn upgrades(mut self) -> Self {
+        self.is_upgrade = true;
         self
     }
 

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use catena_api::etcd::etcdserverpb as pb;
-use framework::{Member, programs::previous_store, wait_until};
+use framework::{Member, wait_until};
 
 use super::{Fault, fault};
 use crate::testbed::Testbed;
@@ -12,7 +11,7 @@ use crate::testbed::Testbed;
 pub(super) const FAULTS: &[Fault] = &[fault!("upgrade", None, upgrade)
     .needs_majority()
     .catena_only()
-    .starts_from(previous_store)];
+    .upgrades()];
 
 /// Flags of upgraded members.
 const CHECKS: [&str; 3] = [
@@ -21,7 +20,7 @@ const CHECKS: [&str; 3] = [
     "--compact-hash-check-time=300ms",
 ];
 
-/// Time limit for a line in a log, and for a change of the leader.
+/// Time limit for a line in a log.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn upgrade(testbed: &mut Testbed) -> Result<()> {
@@ -43,7 +42,7 @@ async fn upgrade(testbed: &mut Testbed) -> Result<()> {
 
         // Each version leads the other.
         for leader in [last, index] {
-            move_leader(testbed, leader).await?;
+            testbed.move_leader(leader).await?;
             testbed.wait_for_operations(300).await?;
         }
     }
@@ -63,23 +62,6 @@ async fn wait_for_log(member: &Member, text: &str) -> Result<()> {
     let what = format!("{} logs {text:?}", member.name);
     wait_until(&what, TIMEOUT, async || {
         member.log().contains(text).then_some(())
-    })
-    .await
-}
-
-async fn move_leader(testbed: &Testbed, to: usize) -> Result<()> {
-    wait_until("the leader moves", TIMEOUT, async || {
-        let status = testbed.cluster.client(to).ok()?.status().await.ok()?;
-        let request = pb::MoveLeaderRequest {
-            target_id: status.header?.member_id,
-        };
-        let leader = testbed.cluster.client(testbed.leader().await.ok()?).ok()?;
-        leader
-            .maintenance()
-            .move_leader(request)
-            .await
-            .ok()
-            .map(drop)
     })
     .await
 }
