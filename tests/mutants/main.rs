@@ -42,7 +42,11 @@ fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let report = match args.first().map(String::as_str) {
         Some("--all") => test_selected(|_| true).and_then(write_results),
-        Some("--try") => test_selected(|mutant| args[1..].contains(&mutant.number)),
+        Some("--try") => test_selected(|mutant| {
+            args[1..]
+                .iter()
+                .any(|word| word.parse() == Ok(mutant.number))
+        }),
         _ => return libtest_mimic::run(&Arguments::from_args(), checks()).exit_code(),
     };
 

@@ -27,8 +27,8 @@ const COMMAND: &str = "cargo test ";
 /// A defect and one test that must detect it.
 #[derive(Clone, Debug)]
 pub(crate) struct Mutant {
-    /// Two digits.
-    pub(crate) number: String,
+    /// The number with which the name of the file begins.
+    pub(crate) number: u32,
     /// The name of the file after the number.
     pub(crate) name: String,
     /// The patch file.
@@ -111,7 +111,7 @@ impl Mutant {
             }
         }
 
-        mutants.sort_by(|one, other| one.number.cmp(&other.number));
+        mutants.sort_by_key(|mutant| mutant.number);
         for pair in mutants.windows(2) {
             let [one, other] = [&pair[0], &pair[1]];
             let number = &one.number;
@@ -126,6 +126,7 @@ impl Mutant {
     fn read(path: &Path) -> Result<Vec<Self>> {
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         let (number, name) = stem.split_once('-').context("the file has no number")?;
+        let number = number.parse().context("the file has no number")?;
         let text = fs::read_to_string(path)?;
         let (head, patch) = text
             .split_once("\n--- ")
@@ -159,7 +160,7 @@ impl Mutant {
 
         let mutants = commands.iter().zip(&outputs).map(|(command, outputs)| {
             Ok(Self {
-                number: number.to_owned(),
+                number,
                 name: name.to_owned(),
                 path: path.to_owned(),
                 breaks: breaks.clone(),
@@ -174,6 +175,6 @@ impl Mutant {
 
     /// Number and name.
     pub(crate) fn title(&self) -> String {
-        format!("{} {}", self.number, self.name)
+        format!("{:02} {}", self.number, self.name)
     }
 }

@@ -55,7 +55,7 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) fn new(mut lines: Vec<Line>) -> Self {
-        lines.sort_by(|one, other| one.mutant.number.cmp(&other.mutant.number));
+        lines.sort_by_key(|line| line.mutant.number);
         Self { lines }
     }
 

@@ -19,7 +19,7 @@ pub(crate) fn selected<'a>(root: &Path, mutants: &'a [Mutant]) -> Result<Vec<&'a
         None => sources(root)?,
     };
     let rank = |mutant: &&Mutant| {
-        let text = [&seed, mutant.number.as_bytes()].concat();
+        let text = [&seed[..], &mutant.number.to_be_bytes()].concat();
         digest(&SHA256, &text).as_ref().to_vec()
     };
     let mut selected: Vec<&Mutant> = mutants.iter().collect();

@@ -154,14 +154,15 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_no_reader_needs_are_evicted_except_the_newest() {
+    fn written_entries_that_no_reader_needs_are_evicted_except_the_newest() {
         let mut cache = Cache::new(0, usize::MAX);
         for index in 0..100 {
             cache.push(index, vec![0; 100_000].into(), index);
         }
-        for (needed_from, first) in [(0, 0), (40, 40), (100, 98)] {
+        for (needed_from, written, first) in [(0, 99, 0), (40, 9, 10), (40, 99, 40), (100, 99, 98)]
+        {
             cache.needed_from = needed_from;
-            cache.evict(u64::MAX);
+            cache.evict(written);
             assert_eq!(cache.first(), first);
         }
     }

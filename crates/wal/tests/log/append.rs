@@ -82,6 +82,34 @@ async fn batches_of_any_size_survive_a_crash() {
 }
 
 #[tokio::test]
+async fn zeros_are_written_ahead_only_while_batches_are_small() {
+    let dir = tempfile::tempdir().unwrap();
+    let (wal, _) = Wal::open(&Runtime::system(), dir.path(), Options::default()).unwrap();
+    let file_bytes = || fs::metadata(&segments(dir.path())[0]).unwrap().len();
+
+    let mut last = 0;
+    for (batches, bytes, has_zeros) in [(150, 40_000, false), (100, 10, true)] {
+        for _ in 0..batches {
+            last += 1;
+            wal.write(vec![entry(last, vec![7; bytes])]).await.unwrap();
+        }
+
+        let before = file_bytes();
+        last += 1;
+        wal.write(vec![entry(last, vec![7; bytes])]).await.unwrap();
+        assert_eq!(
+            file_bytes() == before,
+            has_zeros,
+            "batches of {bytes} bytes"
+        );
+
+        let copy = crashed(dir.path());
+        let (_, recovered) = open(copy.path()).unwrap();
+        assert_eq!((recovered.last, recovered.torn), (Some(last), None));
+    }
+}
+
+#[tokio::test]
 async fn entries_are_read_before_they_are_durable() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = open(dir.path()).unwrap();

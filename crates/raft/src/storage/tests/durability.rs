@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
     pin::pin,
     sync::Arc,
+    time::Duration,
 };
 
 use catena_runtime::{BoxFuture, Disk, File, OpenMode, Runtime, SystemDisk};
@@ -20,7 +21,7 @@ use openraft::{
     entry::RaftEntry,
     storage::{RaftLogStorage, RaftStateMachine},
 };
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::timeout};
 
 use super::open_storage;
 use crate::{
@@ -124,8 +125,8 @@ async fn a_vote_counts_once_it_is_durable() {
     wal.close().await;
 }
 
-async fn apply_one(applier: &Arc<EntryApplier>) {
-    let at = LogId::new(CommittedLeaderId::new(1), 1);
+async fn apply_entry(applier: &Arc<EntryApplier>, index: u64) {
+    let at = LogId::new(CommittedLeaderId::new(1), index);
     let entry = <Entry as RaftEntry>::new(at, Payload::default());
     let entries = stream::iter([Ok((entry, None))]);
     let mut handle = StateMachineHandle::new(applier.clone());
@@ -146,7 +147,7 @@ async fn engine_flush_waits_for_a_durable_log() {
     let runtime = Runtime::system();
     let storage = open_storage(&runtime, dir.path(), Engine::Memory);
     storage.wal.close().await;
-    apply_one(&storage.applier).await;
+    apply_entry(&storage.applier, 1).await;
 
     let flushes = storage
         .applier
@@ -163,6 +164,26 @@ async fn engine_flush_waits_for_a_durable_log() {
     );
 }
 
+/// The second entry comes during the pause after a flush, and no later entry asks for another one.
+#[tokio::test]
+async fn last_entry_reaches_the_engine_without_a_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let runtime = Runtime::system();
+    let storage = open_storage(&runtime, dir.path(), Engine::Memory);
+    let applier = storage.applier;
+    let flushes = applier.clone().run_engine_flushes(storage.engine_requests);
+    let _running = runtime.tasks.spawn("flush", Box::pin(flushes));
+
+    let mut durable = applier.watch_durable();
+    for index in [1, 2] {
+        apply_entry(&applier, index).await;
+        let flushed = timeout(Duration::from_secs(60), durable.changed()).await;
+        flushed.expect("the entry is never flushed").unwrap();
+        assert_eq!(applied(&storage.backend).unwrap().index, index);
+    }
+    storage.wal.close().await;
+}
+
 /// openraft would log an error if the state machine failed earlier.
 #[tokio::test]
 async fn clean_shutdown_applies_entries_until_the_engine_is_closed() {
@@ -171,7 +192,7 @@ async fn clean_shutdown_applies_entries_until_the_engine_is_closed() {
     let storage = open_storage(&runtime, dir.path(), Engine::Memory);
     let applier = storage.applier;
     applier.stop.set(StopCause::Requested);
-    apply_one(&applier).await;
+    apply_entry(&applier, 1).await;
     let flushes = applier.clone().run_engine_flushes(storage.engine_requests);
     let _running = runtime.tasks.spawn("flush", Box::pin(flushes));
     applier.close().await.unwrap();
@@ -184,7 +205,7 @@ async fn log_is_purged_only_up_to_the_engine() {
     let dir = tempfile::tempdir().unwrap();
     let runtime = Runtime::system();
     let storage = open_storage(&runtime, dir.path(), Engine::Memory);
-    apply_one(&storage.applier).await;
+    apply_entry(&storage.applier, 1).await;
 
     let reported = {
         let mut flush = pin!(storage.applier.flush());
