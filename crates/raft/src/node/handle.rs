@@ -7,7 +7,7 @@ use catena_runtime::{BoxFuture, NetError, Network, Runtime, Service, Task, watch
 use catena_store::{Command, Member, Outcome, Reader};
 use parking_lot::Mutex;
 
-use super::{Config, Leadership, Shared, Status, peer_service::PeerService, start};
+use super::{Config, Leadership, Shared, Status, log_tail, peer_service::PeerService, start};
 use crate::{
     CallError, Health, LevelError, LinearizableReadError, MemberError, MoveError, Place,
     PlaceError, PlaceRequest, ProposeError, Remedy, StartError, StopCause,
@@ -192,6 +192,14 @@ impl Node {
             let applied = self.reader().wait_applied(last);
             timeout(shared.runtime.clock.as_ref(), limit, applied).await;
         }
+    }
+
+    /// Waits until a restarted member has applied its whole log again, which needs a quorum.
+    ///
+    /// A member of a cluster gives up after an election timeout, because an outdated state is better than none. It
+    /// does not give up if its outdated state may permit more than the current one.
+    pub async fn wait_for_log_tail(&self) {
+        log_tail::wait(&self.inner.shared).await;
     }
 
     /// Creates a queue for the reads of one thread. The returned future serves it; run it on that

@@ -6,6 +6,7 @@
 mod background;
 mod config;
 mod handle;
+mod log_tail;
 mod observer;
 mod peer_service;
 mod shared;

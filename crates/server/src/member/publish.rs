@@ -1,7 +1,7 @@
 //! Publishes the member's name and client URLs through the log. The leader also keeps the cluster
 //! version up to date.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use catena_store::{Member, MemberChange, Request};
 
@@ -13,22 +13,33 @@ use crate::{
 /// Delay between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Publishes the member's name and client URLs, retrying until it succeeds. The member is then
-/// ready.
+/// Publishes the member's name and client URLs. The member is then ready.
 pub(crate) async fn publish(server: Arc<Server>, client_urls: Vec<String>) {
     let id = server.node.member_id();
-    // A restarted member serves at once, since serializable reads need no quorum.
-    if server.reader.member(id).is_some_and(|own| is_started(&own)) {
-        server.set_stage(StartStage::Serving);
+    let is_restarted = server.reader.member(id).is_some_and(|own| is_started(&own));
+    let mut published = pin!(publish_with_retries(&server, client_urls));
+    tokio::select! {
+        biased;
+        // A restarted member serves earlier, since serializable reads need no quorum.
+        () = server.node.wait_for_log_tail(), if is_restarted => {
+            server.set_stage(StartStage::Serving);
+            published.await;
+        }
+        () = &mut published => {}
     }
+    server.set_stage(StartStage::Ready);
+    tracing::info!("ready to serve client requests");
+}
 
+async fn publish_with_retries(server: &Server, client_urls: Vec<String>) {
+    let id = server.node.member_id();
     let change = MemberChange::Publish {
         id,
         name: server.config.name.clone(),
         client_urls,
     };
 
-    while let Err(error) = publish_once(&server, &change).await {
+    while let Err(error) = publish_once(server, &change).await {
         tracing::warn!(
             local_member_id = format!("{id:x}"),
             publish_timeout = ?server.config.request_timeout(),
@@ -45,8 +56,6 @@ pub(crate) async fn publish(server: Arc<Server>, client_urls: Vec<String>) {
         publish_timeout = ?server.config.request_timeout(),
         "published local member to cluster through raft"
     );
-    server.set_stage(StartStage::Ready);
-    tracing::info!("ready to serve client requests");
 }
 
 async fn publish_once(server: &Server, change: &MemberChange) -> Result<(), tonic::Status> {

@@ -5,7 +5,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use catena_api::{
     errors,
-    etcd::etcdserverpb::{MemberAddRequest, MoveLeaderRequest, RangeRequest, WatchCreateRequest},
+    etcd::etcdserverpb::{
+        AuthEnableRequest, MemberAddRequest, MoveLeaderRequest, RangeRequest, WatchCreateRequest,
+    },
 };
 use framework::{Cluster, WatchStream, http_get, message::get, wait_until};
 use serde_json::Value;
@@ -31,6 +33,11 @@ pub(crate) const CASES: &[Case] = &[
         .members(3)
         .fresh(&["--heartbeat-interval=1000", "--election-timeout=5000"])
         .catena_only(),
+    case!(killed_member_serves_its_last_write).fresh(&[]),
+    case!(killed_member_does_not_forget_that_authentication_is_on)
+        .members(3)
+        .fresh(&[])
+        .catena_only(),
     case!(lease_survives_a_leader_failure).members(3).fresh(&[]),
     case!(log_is_json_without_errors).members(3).fresh(&[]),
     case!(periodic_compaction_removes_old_revisions).fresh(&[
@@ -53,10 +60,7 @@ async fn a_vote_refuses_no_call_that_requires_a_leader(f: &Fixture<'_>) -> Resul
     let mut maintenance = f.cluster.client(leader)?.maintenance();
     let refusal = async {
         loop {
-            let mut request = tonic::Request::new(RangeRequest {
-                serializable: true,
-                ..get("k")
-            });
+            let mut request = tonic::Request::new(serializable("k"));
             request
                 .metadata_mut()
                 .insert("hasleader", MetadataValue::from_static("true"));
@@ -70,6 +74,58 @@ async fn a_vote_refuses_no_call_that_requires_a_leader(f: &Fixture<'_>) -> Resul
         status = refusal => Err(status.into()),
         moved = maintenance.move_leader(MoveLeaderRequest { target_id }) => Ok(moved.map(drop)?),
     }
+}
+
+fn serializable(key: &str) -> RangeRequest {
+    RangeRequest {
+        serializable: true,
+        ..get(key)
+    }
+}
+
+/// K6.
+async fn killed_member_serves_its_last_write(f: &mut Fixture<'_>) -> Result<()> {
+    let member = &mut f.cluster.members[0];
+    for version in 1..=3 {
+        member.client()?.put("k", "v").await?;
+        member.kill()?;
+        member.start()?;
+        member.listening().await?;
+        let read = member.client()?.range(serializable("k")).await?;
+        let found = read.kvs.first().map(|kv| kv.view().version);
+        ensure!(found == Some(version), "{found:?} after {version} puts");
+    }
+    Ok(())
+}
+
+/// U2.
+async fn killed_member_does_not_forget_that_authentication_is_on(
+    f: &mut Fixture<'_>,
+) -> Result<()> {
+    f.ok(&["user", "add", "root:password"])?;
+    f.ok(&["user", "grant-role", "root", "root"])?;
+    let leader = f.cluster.leader().await?;
+    // Each commit then needs the log of both other members.
+    f.cluster.members[(leader + 1) % 3].kill()?;
+    let mut auth = f.cluster.client(leader)?.auth();
+    auth.auth_enable(AuthEnableRequest {}).await?;
+    for index in [leader, (leader + 2) % 3] {
+        f.cluster.members[index].kill()?;
+    }
+
+    let member = &mut f.cluster.members[leader];
+    member.start()?;
+    member.listening().await?;
+    let client = member.client()?;
+    let read = timeout(Duration::from_secs(3), client.range(serializable("k"))).await;
+    ensure!(!matches!(read, Ok(Ok(_))), "a read needs no user");
+
+    f.cluster.members[(leader + 2) % 3].start()?;
+    wait_until("the read is refused", FAILOVER_TIMEOUT, async || {
+        let refusal = client.range(serializable("k")).await.err()?;
+        (refusal.message() == errors::USER_EMPTY.text).then_some(())
+    })
+    .await
 }
 
 async fn minority_refuses_linearizable_requests(f: &mut Fixture<'_>) -> Result<()> {
@@ -89,11 +145,7 @@ async fn minority_refuses_linearizable_requests(f: &mut Fixture<'_>) -> Result<(
         f.cluster.members[index].kill()?;
     }
 
-    let serializable = RangeRequest {
-        serializable: true,
-        ..get("k")
-    };
-    ensure!(client.range(serializable).await?.count == 1);
+    ensure!(client.range(serializable("k")).await?.count == 1);
 
     let ended = watch
         .next_or_end()
