@@ -63,7 +63,7 @@ struct Callee<'a> {
 }
 
 impl Callee<'_> {
-    fn begin_call(&mut self, id: u32, method: u32, limit: Duration, body: Bytes) {
+    fn begin_call(&self, id: u32, method: u32, limit: Duration, body: Bytes) {
         let Self {
             from,
             service,
