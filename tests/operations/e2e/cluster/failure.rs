@@ -76,7 +76,7 @@ async fn a_vote_refuses_no_call_that_requires_a_leader(f: &Fixture<'_>) -> Resul
     }
 }
 
-fn serializable(key: &str) -> RangeRequest {
+fn serializable(key: &'static str) -> RangeRequest {
     RangeRequest {
         serializable: true,
         ..get(key)
