@@ -123,7 +123,7 @@ enum Command {
     Scenarios(Scenarios),
     /// Growth: many keys, watchers, connections and leases, large values, a long log, a member that
     /// catches up
-    Growth(Growth),
+    Growth(Box<Growth>),
     /// Micro-benchmarks: log, apply, key index, event hub, encoding, the SQL queue
     Micro(Micro),
     /// Gateway and user service compared with minimal axum and tonic servers, about 2 minutes; writes
