@@ -11,7 +11,7 @@ use catena_middleware::{
     Deadline, Error, RequestContext, Transport,
     deadline::GRPC_TIMEOUT,
     error::table,
-    protocol::{AnnotatedGet, grpc_status},
+    protocol::{Repeatable, grpc_status},
     reasons,
 };
 use catena_registry::channel::EndsWithResponse;
@@ -61,16 +61,12 @@ impl Call {
         path: &Uri,
         mut metadata: HeaderMap,
         message: &[u8],
-        annotated_get: Option<AnnotatedGet>,
+        repeatable: Option<Repeatable>,
     ) -> Self {
         if Deadline::current().is_none() {
             metadata.insert(GRPC_TIMEOUT, HeaderValue::from_static(CALL_TIMEOUT));
         }
-        let mut request = Request::new(Body::new(Full::new(with_prefix(message))));
-        if let Some(marker) = annotated_get {
-            request.extensions_mut().insert(marker);
-        }
-        Self::new(transport, path, metadata, request)
+        Self::with_message(transport, path, metadata, message, repeatable)
     }
 
     /// Calls a method that receives one message.
@@ -79,13 +75,13 @@ impl Call {
         path: &Uri,
         metadata: HeaderMap,
         message: &[u8],
+        repeatable: Option<Repeatable>,
     ) -> Self {
-        Self::new(
-            transport,
-            path,
-            metadata,
-            Request::new(Body::new(Full::new(with_prefix(message)))),
-        )
+        let mut request = Request::new(Body::new(Full::new(with_prefix(message))));
+        if let Some(marker) = repeatable {
+            request.extensions_mut().insert(marker);
+        }
+        Self::new(transport, path, metadata, request)
     }
 
     /// Calls a method that receives a stream of messages. Dropping the call cancels it.

@@ -8,8 +8,9 @@ use catena_middleware::{
     Transport,
     admit::{body, content},
     error::{Error, Result},
+    headers::IDEMPOTENCY_KEY,
     long_requests,
-    protocol::AnnotatedGet,
+    protocol::Repeatable,
     websocket::Upgrade,
 };
 use http::{Request, request::Parts};
@@ -89,19 +90,26 @@ impl TranscodedService {
             .types
             .convert(&self.transport, |types| fields.message(&body, types));
         let message = message.await?;
+        let repeatable = is_repeatable(binding, &head).then_some(Repeatable);
         if !binding.method.is_server_streaming() {
             let call = Call::unary(
                 &self.transport,
                 &binding.path,
                 metadata,
                 &message,
-                binding.is_annotated_get.then_some(AnnotatedGet),
+                repeatable,
             );
             return format.respond(call).await;
         }
 
         let (closing, permit) = (self.closing.clone(), long_requests::acquire_permit()?);
-        let call = Call::with_message(&self.transport, &binding.path, metadata, &message);
+        let call = Call::with_message(
+            &self.transport,
+            &binding.path,
+            metadata,
+            &message,
+            repeatable,
+        );
         if binding.returns_http_body {
             return Box::pin(download::respond(call, format, closing, permit)).await;
         }
@@ -137,4 +145,11 @@ impl TranscodedService {
             permit,
         ))
     }
+}
+
+/// Whether the route or the method's options say that the service can take this request twice.
+fn is_repeatable(binding: &Binding, head: &Parts) -> bool {
+    let is_read = binding.is_annotated_get && !binding.method.is_server_streaming();
+    let has_key = binding.accepts_idempotency_key && head.headers.contains_key(IDEMPOTENCY_KEY);
+    is_read || has_key || head.extensions.get::<Repeatable>().is_some()
 }

@@ -71,7 +71,7 @@ mod upstream;
 mod upstreams;
 
 pub use call::{BREAKER_OPEN, ResponseDeadline};
-pub(crate) use call::{IDEMPOTENCY_KEY, ProtectedClient, RequestSender};
+pub(crate) use call::{ProtectedClient, RequestSender};
 pub use documents::{Documents, TABLE};
 pub use grpc_client::{NO_INSTANCE, balanced_transport};
 pub use hash_key::HashKey;

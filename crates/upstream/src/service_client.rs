@@ -7,8 +7,14 @@ use std::{
 
 use bytes::Bytes;
 use catena_middleware::{
-    Deadline, Error, Result, context::inject_headers, deadline::outbound_timeout,
-    outbound::UNARY_LIMIT, protocol::Protocol, reasons, validate::Violation,
+    Deadline, Error, Result,
+    context::inject_headers,
+    deadline::outbound_timeout,
+    headers::IDEMPOTENCY_KEY,
+    outbound::UNARY_LIMIT,
+    protocol::{Protocol, Repeatable},
+    reasons,
+    validate::Violation,
 };
 use catena_registry::{
     ServiceName,
@@ -21,10 +27,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tonic::{Code, Status, body::Body};
 
-use crate::{
-    IDEMPOTENCY_KEY, ProtectedClient, RequestSender, ResponseDeadline, Upstream,
-    grpc_client::send_once,
-};
+use crate::{ProtectedClient, RequestSender, ResponseDeadline, Upstream, grpc_client::send_once};
 
 /// The longest response that is read.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
@@ -179,7 +182,9 @@ impl ServiceClient {
             .uri(uri)
             .header(header::CONTENT_TYPE, "application/json");
         if let Some(key) = &self.idempotency_key {
-            request = request.header(IDEMPOTENCY_KEY, key.as_str());
+            request = request
+                .header(IDEMPOTENCY_KEY, key.as_str())
+                .extension(Repeatable);
         }
 
         let body = Body::new(Full::from(body));

@@ -13,6 +13,7 @@ use catena_app::{
 use catena_middleware::{
     RequestContext,
     error::{Error, Result, reasons},
+    protocol::Repeatable,
     recover,
 };
 use http::{HeaderValue, Request};
@@ -100,6 +101,8 @@ impl Executor {
         mut request: Request<Body>,
     ) -> Result<JobResponse> {
         request.extensions_mut().insert(lease);
+        // A job runs at least once, and its client cannot repeat a request that was lost.
+        request.extensions_mut().insert(Repeatable);
         if let Some(authenticator) = &self.authenticator {
             // A gateway without authentication can have accepted the job.
             let creator = job.head.creator.as_ref();

@@ -26,6 +26,7 @@
 //! - [`own_projects`]: a team's own tokens and registrations;
 //! - [`grpc_web`]: gRPC calls of web pages;
 //! - [`forwarding`]: the servers of a `url`, prefixes, trailers and origins;
+//! - [`retries`]: which requests an upstream can get twice;
 //! - [`canary`]: canary releases through the services of a route;
 //! - [`live_routes`]: routes that change while the gateway runs.
 
@@ -50,6 +51,7 @@ mod publication;
 mod reference;
 mod request_table;
 mod restrictions;
+mod retries;
 mod revocations;
 mod rule_bypasses;
 mod sites;

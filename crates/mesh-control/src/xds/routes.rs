@@ -47,12 +47,11 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(2);
 pub(super) fn for_envoy(service: &str, plan: &CallPlan) -> Arc<Resource> {
     let mut routes = Vec::new();
     let mut add = |caller, matcher, method, breaker: &str| {
-        for mut route in of_method(service, plan, caller, matcher, method) {
-            if plan.breaker.is_some() {
-                breakers::turn_on(breaker, &mut route);
-            }
-            routes.push(route);
+        let mut route = of_method(service, plan, caller, matcher, method);
+        if plan.breaker.is_some() {
+            breakers::turn_on(breaker, &mut route);
         }
+        routes.push(route);
     };
 
     for (mut matcher, method, name) in grpc_methods(plan) {
@@ -67,7 +66,7 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan) -> Arc<Resource> {
 
 pub(super) fn for_grpc(service: &str, plan: &CallPlan) -> Arc<Resource> {
     let routes = |(matcher, method, _)| of_method(service, plan, ClientKind::Grpc, matcher, method);
-    configuration(service, grpc_methods(plan).flat_map(routes).collect())
+    configuration(service, grpc_methods(plan).map(routes).collect())
 }
 
 /// The methods that the settings name, and then all others, each with its breaker.
@@ -106,20 +105,24 @@ fn http_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan
     usual.into_iter().chain(rare).chain([others])
 }
 
-/// A method that must not be repeated has a second route, for requests with an idempotency key.
 fn of_method(
     service: &str,
     plan: &CallPlan,
     caller: ClientKind,
     matcher: RouteMatch,
     method: MethodPlan,
-) -> Vec<Route> {
+) -> Route {
     // After `timeout`, a gRPC call would get UNAVAILABLE instead of DEADLINE_EXCEEDED.
     let (http_limit, grpc_limit) = match caller {
         ClientKind::EnvoyHttp => (method.timeout, None),
         ClientKind::EnvoyGrpc | ClientKind::Grpc => (None, method.timeout),
     };
-    let action = |is_idempotent: bool| RouteAction {
+    let retries_max = if method.is_idempotent {
+        method.retries
+    } else {
+        0
+    };
+    let action = RouteAction {
         cluster_specifier: Some(ClusterSpecifier::Cluster(caller.cluster(service))),
         // Envoy's default is 15 s.
         timeout: duration(http_limit.unwrap_or(Duration::ZERO)),
@@ -127,19 +130,11 @@ fn of_method(
             max_stream_duration: duration(limit),
             ..MaxStreamDuration::default()
         }),
-        retry_policy: retries(caller, if is_idempotent { method.retries } else { 0 }),
+        retry_policy: retries(caller, retries_max),
         hash_policy: Vec::from_iter(plan.hash_key.as_ref().and_then(hash_policy)),
         ..RouteAction::default()
     };
-
-    let mut routes = Vec::new();
-    if !method.is_idempotent {
-        let mut with_key = matcher.clone();
-        with_key.headers.push(has_header("idempotency-key"));
-        routes.push(route(with_key, action(true)));
-    }
-    routes.push(route(matcher, action(method.is_idempotent)));
-    routes
+    route(matcher, action)
 }
 
 fn retries(caller: ClientKind, count: u32) -> Option<RetryPolicy> {

@@ -18,10 +18,11 @@ use crate::{
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
-/// An extension of a gRPC call whose method is annotated for `GET`, and so may be repeated.
+/// An extension of a request that its service can take twice, so that it may be retried. Only a
+/// declaration adds it, such as an option of a route or of a method, and never a header alone.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
-pub struct AnnotatedGet;
+pub struct Repeatable;
 
 /// The protocol of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,15 +1,11 @@
 //! Decides whether a request can be repeated.
+//!
+//! An `Idempotency-Key` decides nothing: any client can send one, and most services ignore it.
 
-use catena_middleware::{
-    headers::contains,
-    protocol::{AnnotatedGet, Protocol},
-};
-use http::{HeaderName, Method, Request};
+use catena_middleware::protocol::{Protocol, Repeatable};
+use http::{Method, Request};
 
 use crate::settings::IdempotencyLevel;
-
-/// With this header, a caller promises that the service recognises a repeated request.
-pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// The HTTP methods that may be repeated.
 pub(crate) const IDEMPOTENT_METHODS: [Method; 5] = [
@@ -33,8 +29,7 @@ pub(super) fn idempotency_level<B>(
         (Protocol::Http, method) if IDEMPOTENT_METHODS.contains(method) => {
             IdempotencyLevel::Idempotent
         }
-        _ if request.extensions().get::<AnnotatedGet>().is_some() => IdempotencyLevel::Idempotent,
-        _ if contains(request.headers(), &IDEMPOTENCY_KEY) => IdempotencyLevel::Idempotent,
+        _ if request.extensions().get::<Repeatable>().is_some() => IdempotencyLevel::Idempotent,
         _ => IdempotencyLevel::Unknown,
     };
     promised.max(declared)

@@ -14,7 +14,6 @@ mod steps;
 
 pub use attempt::BREAKER_OPEN;
 pub(crate) use client::{ProtectedClient, RequestSender};
-pub(crate) use idempotency::IDEMPOTENCY_KEY;
 pub(super) use idempotency::IDEMPOTENT_METHODS;
 use outcome::Outcome;
 pub use response_deadline::ResponseDeadline;

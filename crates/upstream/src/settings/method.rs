@@ -41,8 +41,8 @@ pub(crate) enum IdempotencyLevel {
 /// The settings that apply to a method.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct MethodSettings {
-    /// The level from `read-only` or `idempotent`. The HTTP method or an `Idempotency-Key` of a request
-    /// can raise it.
+    /// The level from `read-only` or `idempotent`. The HTTP method of a request, or its extension
+    /// `Repeatable`, can raise it.
     pub(crate) idempotency: IdempotencyLevel,
     pub(crate) breaker: BreakerSettings,
     /// Whether a document names the breaker.

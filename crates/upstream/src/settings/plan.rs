@@ -51,7 +51,7 @@ pub struct BreakerPlan {
 /// The settings of one method.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct MethodPlan {
-    /// Whether a call may be repeated without an idempotency key.
+    /// Whether a call may be repeated.
     pub is_idempotent: bool,
     /// The most retries.
     pub retries: u32,

@@ -43,7 +43,7 @@ async fn only_idempotent_http_calls_are_repeated() {
         ("DELETE", &[], 2, 2),
         ("POST", &[], 1, 1),
         ("PATCH", &[], 1, 1),
-        ("POST", &key, 2, 2),
+        ("POST", &key, 1, 1),
     ] {
         let found = requests::<false>(|| UNAVAILABLE, method, "/", headers).await;
         assert_eq!(found, after_503, "{method}");
@@ -148,7 +148,7 @@ async fn hedge_that_gets_409_does_not_cancel_the_first_request() {
         SLOW => Answer::AfterNextRequest("created"),
         _ => Answer::Http(409, ("retry-after", "1")),
     });
-    let client = service.client(json!({"hedge": true}));
+    let client = service.client(json!({"hedge": true, "idempotent": ["post"]}));
     for _ in 0..=SLOW {
         let request = request("POST", "/orders", &[("idempotency-key", "7")]);
         let response = timeout(TIMEOUT, client.send(request)).await.unwrap();

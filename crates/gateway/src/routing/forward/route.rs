@@ -10,7 +10,7 @@ use catena_middleware::{
     future::boxed,
     integrity::{self, KeepEncoding},
     observe::StreamedBody,
-    protocol::Protocol,
+    protocol::{Protocol, Repeatable},
 };
 use catena_registry::ServiceName;
 use catena_transcode::GrpcMethod;
@@ -156,6 +156,9 @@ impl Route {
 
         if let Some(rules) = &settings.call_rules {
             request.extensions_mut().insert(rules.clone());
+        }
+        if settings.idempotent.covers(request.headers()) {
+            request.extensions_mut().insert(Repeatable);
         }
 
         match &settings.target {

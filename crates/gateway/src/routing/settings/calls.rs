@@ -1,12 +1,53 @@
-//! The options of a route for its calls: `protocol`, `from-token`, `unknown-fields` and `conventions`.
+//! The options of a route for its calls: `protocol`, `idempotent`, `from-token`, `unknown-fields` and
+//! `conventions`.
 
 use std::collections::BTreeMap;
 
+use catena_middleware::headers::IDEMPOTENCY_KEY;
 use catena_registry::Scheme;
 use catena_util::de::invalid;
+use http::HeaderMap;
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 
 use crate::parsed::FromText;
+
+/// The value of `idempotent`: which requests the upstream can take twice.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::routing) enum Idempotent {
+    /// Only those whose method says so, such as `GET` or `PUT`.
+    #[default]
+    ByMethod,
+    /// Also those with an `Idempotency-Key`.
+    WithKey,
+    Always,
+}
+
+impl Idempotent {
+    /// Whether a request may be repeated, whatever its method is.
+    pub(in crate::routing) fn covers(self, headers: &HeaderMap) -> bool {
+        match self {
+            Self::ByMethod => false,
+            Self::WithKey => headers.contains_key(IDEMPOTENCY_KEY),
+            Self::Always => true,
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Idempotent {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let text = match Value::deserialize(from)? {
+            Value::String(text) => text,
+            other => other.to_string(),
+        };
+        match catena_text::boolean(&text) {
+            Ok(true) => Ok(Self::Always),
+            Ok(false) => Ok(Self::ByMethod),
+            Err(_) if text.trim().eq_ignore_ascii_case("with-key") => Ok(Self::WithKey),
+            Err(_) => Err(invalid("`true`, `false` or `with-key`")),
+        }
+    }
+}
 
 /// The value of `unknown-fields`.
 #[derive(Clone, Copy, PartialEq, Eq)]

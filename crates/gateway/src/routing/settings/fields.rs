@@ -189,6 +189,7 @@ impl Fields {
             trust: _,
             // The others apply only to some targets.
             protocol,
+            idempotent,
             from_token,
             unknown_fields,
             conventions,
@@ -212,6 +213,7 @@ impl Fields {
 
         let options = [
             RouteOption::new("protocol", protocol, &[Service, Grpc]),
+            RouteOption::new("idempotent", idempotent, &[Service, Url, Grpc]),
             RouteOption::new("from-token", from_token, &[Grpc]),
             RouteOption::new("unknown-fields", unknown_fields, &[Grpc]),
             RouteOption::new("conventions", conventions, &[Grpc]),
@@ -489,6 +491,7 @@ impl<'de> Deserialize<'de> for RouteSettings {
             },
             target,
             protocol,
+            idempotent: fields.idempotent.unwrap_or_default(),
             call_rules,
             mirror: fields.mirror.map(|Parsed(mirror)| mirror),
             rewrite,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::{
     auth_request::AuthRequestSetting,
-    calls::{Conventions, UnknownFields, claimed_fields},
+    calls::{Conventions, Idempotent, UnknownFields, claimed_fields},
     conditions::Host,
     header_changes::HeaderFields,
     rewrite::Rewrite,
@@ -116,6 +116,13 @@ pub(super) struct Fields {
     ///
     /// Example: `{ path: /shop/**, service: shop, protocol: http }`
     pub(super) protocol: Option<Parsed<Scheme>>,
+    /// Whether the upstream can take a `POST`, a `PATCH` or a gRPC call twice, so that the gateway may
+    /// retry it. `with-key` applies only to requests with an `Idempotency-Key`.
+    ///
+    /// Default: `false`
+    ///
+    /// Example: `{ path: /payments, service: shop, idempotent: with-key }`
+    pub(super) idempotent: Option<Idempotent>,
     /// With `grpc`: the fields of the message that are filled from claims of the token.
     ///
     /// Default: none

@@ -13,7 +13,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use super::{
     AuthRequest, Conditions, Servers, Target, Template, auth_request::AuthRequestSetting,
-    header_changes::HeaderChanges, networks::Networks, rewrite::Rewrite,
+    calls::Idempotent, header_changes::HeaderChanges, networks::Networks, rewrite::Rewrite,
 };
 use crate::routing::{files::Folder, reply::Reply, shared_caches};
 
@@ -31,6 +31,7 @@ pub struct RouteSettings {
     pub(in crate::routing) target: Target,
     /// The protocol that the instances speak, whatever they have registered.
     pub(in crate::routing) protocol: Option<Scheme>,
+    pub(in crate::routing) idempotent: Idempotent,
     /// `None` if the route adds nothing to its gRPC calls.
     pub(in crate::routing) call_rules: Option<Arc<CallRules>>,
     pub(in crate::routing) request_headers: Option<HeaderChanges<Template>>,

@@ -11,6 +11,7 @@ use catena_middleware::{
     error::{Error, Result},
     extract::{Json, Param, Query},
     headers::IDEMPOTENCY_KEY,
+    protocol::Repeatable,
     validate::{fields, parse_id},
 };
 use http::{HeaderMap, StatusCode};
@@ -63,6 +64,8 @@ pub(super) async fn create(
     if let Some(key) = headers.get(IDEMPOTENCY_KEY) {
         let key = key.as_bytes().try_into().map_err(Error::internal)?;
         request.metadata_mut().insert(IDEMPOTENCY_KEY, key);
+        // The service stores the key together with the user.
+        request.extensions_mut().insert(Repeatable);
     }
     let user = client.users.create(request).await?.into_inner();
     Ok(Success::created(format!("/users/{}", user.id), user.into()))
