@@ -1,6 +1,9 @@
 //! [`ConcurrencyLimit`]: limits how many calls wait for a service at the same time.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use catena_telemetry::trace::Span;
 use tokio::{
@@ -17,8 +20,8 @@ const WAIT_MAX: Duration = Duration::from_millis(50);
 pub(super) struct ConcurrencyLimit(Semaphore);
 
 impl ConcurrencyLimit {
-    pub(super) fn new(calls: u32) -> Self {
-        Self(Semaphore::new(calls as usize))
+    pub(super) fn new(calls: u32) -> Arc<Self> {
+        Arc::new(Self(Semaphore::new(calls as usize)))
     }
 
     /// Waits for the call's turn. `None` if this takes too long.

@@ -27,8 +27,8 @@ pub static NO_INSTANCE: Reason = Reason::new(
 /// A transport over a load-balanced channel. Each call carries the deadline, the trace and the
 /// language of the current request.
 ///
-/// Calls are protected by retries, a circuit breaker and a concurrency limit. Channels of an
-/// `App` use its settings; other channels use the defaults.
+/// Calls are protected by retries and a circuit breaker. Channels of an `App` use its settings;
+/// other channels use the defaults.
 ///
 /// Over a channel of an `App`, calls also carry the verified `Authorization` header of the current
 /// request. Other channels can lead to services outside the registry, which could act as the user

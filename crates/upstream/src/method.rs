@@ -31,8 +31,8 @@ pub(super) struct MethodState {
 pub(super) struct ServiceState {
     pub(super) name: ServiceName,
     pub(super) clock: Clock,
-    pub(super) limit: Arc<ConcurrencyLimit>,
-    pub(super) stream_limit: Arc<ConcurrencyLimit>,
+    pub(super) limit: Option<Arc<ConcurrencyLimit>>,
+    pub(super) stream_limit: Option<Arc<ConcurrencyLimit>>,
     pub(super) retry_budget: Arc<Budget>,
     pub(super) hedge_budget: Arc<Budget>,
 }
@@ -73,8 +73,8 @@ impl ServiceState {
         Self {
             name: name.clone(),
             clock: Clock::start(),
-            limit: Arc::new(ConcurrencyLimit::new(settings.concurrency())),
-            stream_limit: Arc::new(ConcurrencyLimit::new(settings.streams())),
+            limit: settings.concurrency().map(ConcurrencyLimit::new),
+            stream_limit: settings.streams().map(ConcurrencyLimit::new),
             retry_budget: Arc::new(Budget::for_retries()),
             hedge_budget: Arc::new(Budget::for_hedges()),
         }
@@ -83,8 +83,8 @@ impl ServiceState {
     /// The same state with other limits. Calls in progress only count towards the old limits.
     pub(super) fn with_limits(&self, settings: &ServiceSettings) -> Self {
         Self {
-            limit: Arc::new(ConcurrencyLimit::new(settings.concurrency())),
-            stream_limit: Arc::new(ConcurrencyLimit::new(settings.streams())),
+            limit: settings.concurrency().map(ConcurrencyLimit::new),
+            stream_limit: settings.streams().map(ConcurrencyLimit::new),
             ..self.clone()
         }
     }

@@ -27,6 +27,7 @@
 //! - [`grpc_web`]: gRPC calls of web pages;
 //! - [`forwarding`]: the servers of a `url`, prefixes, trailers and origins;
 //! - [`retries`]: which requests an upstream can get twice;
+//! - [`isolation`]: slow clients and failing routes harm no others;
 //! - [`canary`]: canary releases through the services of a route;
 //! - [`live_routes`]: routes that change while the gateway runs.
 
@@ -43,6 +44,7 @@ mod fixture;
 mod forwarding;
 mod grpc_web;
 mod holes;
+mod isolation;
 mod live_routes;
 mod own_endpoints;
 mod own_projects;

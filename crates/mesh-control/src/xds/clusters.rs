@@ -125,7 +125,8 @@ pub(super) fn for_grpc(service: &str, plan: &CallPlan, is_secure: bool) -> Arc<R
 }
 
 fn cluster(name: String, plan: &CallPlan, policy: LbPolicy) -> Cluster {
-    let limit = number(plan.concurrency);
+    // Without a value, Envoy and gRPC would allow 1,024 calls.
+    let limit = number(plan.concurrency.unwrap_or(u32::MAX));
     Cluster {
         name,
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into())),

@@ -6,7 +6,8 @@ use catena_middleware::{
     Deadline, Error, Reason, RequestContext, Result, protocol::Protocol, reasons,
 };
 use catena_telemetry::trace::Span;
-use http::{Response, StatusCode, header};
+use http::{Response, StatusCode};
+use tokio::sync::SemaphorePermit;
 use tonic::body::Body;
 
 use super::{
@@ -33,23 +34,12 @@ const OVERLOAD_RETRY_AFTER: Duration = Duration::from_secs(1);
 impl<S: RequestSender> ProtectedCall<'_, S> {
     pub(super) async fn send_once(&self, retries: u32) -> Result<Response<Body>> {
         let attempt = Attempt::start(self.method, self.response_deadline)?;
-        let service = &self.method.service;
-        let limit = if self.may_be_stream() {
-            &service.stream_limit
-        } else {
-            &service.limit
-        };
-        let Some(permit) = limit.acquire().await else {
-            attempt.end(Outcome::Unknown);
-            let counters = &self.method.counters;
-            counters.count_refusal(Refusal::Concurrency);
-            Span::count_unsent_call(service.name.as_str());
-            let cause = format!(
-                "too many calls are waiting for the service {}",
-                service.name
-            );
-            let error = Error::of(&reasons::OVERLOADED).with_source(cause);
-            return Err(error.with_retry_after(OVERLOAD_RETRY_AFTER));
+        let permit = match self.wait_for_turn().await {
+            Ok(permit) => permit,
+            Err(error) => {
+                attempt.end(Outcome::Unknown);
+                return Err(error);
+            }
         };
 
         let response = pin!(self.sender.send_once(&self.call));
@@ -83,15 +73,30 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
         }
     }
 
-    /// Most servers send no headers until a stream has its first message, which can take hours.
-    fn may_be_stream(&self) -> bool {
-        match S::PROTOCOL {
-            Protocol::Grpc => self.call.may_be_stream(),
-            Protocol::Http => {
-                let accepted = self.call.head().headers.get(header::ACCEPT);
-                accepted.is_some_and(|kinds| kinds.as_bytes().starts_with(b"text/event-stream"))
-            }
+    /// Waits until the concurrency limit admits the call. Returns `None` if the service has no limit.
+    async fn wait_for_turn(&self) -> Result<Option<SemaphorePermit<'_>>> {
+        let service = &self.method.service;
+        // Most servers send no headers until a stream has its first message, which can take hours.
+        let limit = if S::PROTOCOL == Protocol::Grpc && self.call.may_be_stream() {
+            &service.stream_limit
+        } else {
+            &service.limit
+        };
+        let Some(limit) = limit else {
+            return Ok(None);
+        };
+        if let Some(permit) = limit.acquire().await {
+            return Ok(Some(permit));
         }
+
+        self.method.counters.count_refusal(Refusal::Concurrency);
+        Span::count_unsent_call(service.name.as_str());
+        let cause = format!(
+            "too many calls are waiting for the service {}",
+            service.name
+        );
+        let error = Error::of(&reasons::OVERLOADED).with_source(cause);
+        Err(error.with_retry_after(OVERLOAD_RETRY_AFTER))
     }
 
     /// All paths of a route share a breaker. If 500 counted by default, any visitor could close a whole

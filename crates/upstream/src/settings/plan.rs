@@ -23,8 +23,8 @@ pub struct CallPlan {
     pub labels: BTreeMap<String, String>,
     /// The entries with their weights. There is always an empty selector, for all other instances.
     pub split: Vec<(Selector, u32)>,
-    /// The most calls at the same time.
-    pub concurrency: u32,
+    /// The most calls at the same time; `None` for no limit.
+    pub concurrency: Option<u32>,
     /// `None` if the breaker is off.
     pub breaker: Option<BreakerPlan>,
     /// The gRPC methods with settings of their own, those with a full name first.

@@ -18,12 +18,6 @@ use super::{
 };
 use crate::hash_key::HashKey;
 
-/// The default number of concurrent calls.
-const CONCURRENCY: u32 = 256;
-
-/// The default limit of streams that wait for their first message.
-const STREAMS: u32 = 10_000;
-
 /// The settings for calls to one service.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(
@@ -169,15 +163,16 @@ impl ServiceSettings {
         names.filter_map(|(path, name)| Some((path, method_name::problem(name)?)))
     }
 
-    /// The most calls that wait for the service at the same time.
-    pub(crate) fn concurrency(&self) -> u32 {
-        self.concurrency.unwrap_or(CONCURRENCY)
+    /// The most calls that wait for the service at the same time. There is no default, because
+    /// slow clients could then take all places.
+    pub(crate) fn concurrency(&self) -> Option<u32> {
+        self.concurrency
     }
 
     /// Ordinary gRPC calls without a deadline count as streams too, so a configured `concurrency`
     /// must limit them unless `streams` is set.
-    pub(crate) fn streams(&self) -> u32 {
-        self.streams.or(self.concurrency).unwrap_or(STREAMS)
+    pub(crate) fn streams(&self) -> Option<u32> {
+        self.streams.or(self.concurrency)
     }
 
     /// The name under which the settings mention a method: its full name or the last part of it.

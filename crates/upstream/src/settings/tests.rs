@@ -24,7 +24,7 @@ async fn defaults_apply_without_settings() {
     assert_eq!(settings, UpstreamSettings::default());
 
     let settings = settings.of(&service("user"));
-    assert_eq!(settings.concurrency(), 256);
+    assert_eq!(settings.concurrency(), None);
 
     let expected = MethodSettings {
         timeout: None,
@@ -60,7 +60,7 @@ async fn settings_of_a_method_override_those_of_its_service() {
         }
     }));
     let settings = settings.await.unwrap().of(&service("shop"));
-    assert_eq!(settings.concurrency(), 64);
+    assert_eq!(settings.concurrency(), Some(64));
 
     let get = settings.method("shop.Shop/Get");
     assert_eq!(

@@ -10,13 +10,15 @@ use crate::{Upstreams, method::MethodState, settings::IdempotencyLevel};
 #[test]
 fn change_keeps_the_state_that_it_does_not_concern() {
     let upstreams = Upstreams::default();
-    let before = upstream(&upstreams, json!({"fallback": "60s"})).method("GET");
-    let after = upstream(&upstreams, json!({"fallback": "60s", "retries": 0})).method("GET");
+    let before = upstream(&upstreams, json!({"fallback": "60s", "concurrency": 7})).method("GET");
+    let without_retries = json!({"fallback": "60s", "concurrency": 7, "retries": 0});
+    let after = upstream(&upstreams, without_retries).method("GET");
     assert_eq!((before.settings.retries, after.settings.retries), (2, 0));
     assert!(Arc::ptr_eq(&before.breaker, &after.breaker));
     let cache = |method: &MethodState| method.cache.clone().unwrap();
     assert!(Arc::ptr_eq(&cache(&before), &cache(&after)));
-    assert!(Arc::ptr_eq(&before.service.limit, &after.service.limit));
+    let limit = |method: &MethodState| method.service.limit.clone().unwrap();
+    assert!(Arc::ptr_eq(&limit(&before), &limit(&after)));
 
     let changed = upstream(&upstreams, json!({"breaker": "classic"})).method("GET");
     assert!(!Arc::ptr_eq(&after.breaker, &changed.breaker));

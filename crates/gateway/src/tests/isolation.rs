@@ -1,0 +1,47 @@
+//! Slow clients and failing routes harm no others.
+
+use std::sync::Arc;
+
+use axum::{Router, routing::get};
+use catena_util::task::spawn;
+use serde_json::json;
+use tokio::sync::Semaphore;
+
+use super::fixture::{STEP_TIMEOUT, TestGateway, echo_service::Message, http_client::Version};
+
+/// G11.
+#[tokio::test]
+async fn waiting_requests_leave_room_for_others() {
+    const WAITING: u32 = 300;
+    let gateway = TestGateway::start().await;
+    let arrived = Arc::new(Semaphore::new(0));
+    let released = Arc::new(Semaphore::new(0));
+    let wait = {
+        let (arrived, released) = (arrived.clone(), released.clone());
+        async move || {
+            arrived.add_permits(1);
+            let _passed = released.acquire().await;
+        }
+    };
+    let router = Router::new()
+        .route("/completions", get(wait))
+        .route("/models", get(async || "all"));
+    let _service = gateway.service(("model", ""), router).await;
+    gateway.set_routes(json!([{"path": "/{*rest}", "service": "model"}]));
+    gateway.wait_for("/models").await;
+
+    let address = gateway.address();
+    let send =
+        move |line| async move { Message::new(line, &[]).send(Version::Http1, address).await };
+    let waiting: Vec<_> = (0..WAITING)
+        .map(|_| spawn(send("GET /completions")))
+        .collect();
+    let all = tokio::time::timeout(STEP_TIMEOUT, arrived.acquire_many(WAITING)).await;
+    assert!(all.is_ok(), "the service has not got all requests");
+    assert_eq!(send("GET /models").await.line, "200");
+
+    released.add_permits(1);
+    for request in waiting {
+        assert_eq!(request.await.unwrap().line, "200");
+    }
+}
