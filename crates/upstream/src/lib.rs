@@ -47,7 +47,7 @@
 //! # State
 //!
 //! ```text
-//!   Upstreams ──► Upstream ──► MethodState: circuit breaker, latencies, cached responses, counters
+//!   Upstreams ──► Upstream ──► MethodState: circuit breakers, latencies, cached responses, counters
 //!   of an App     a service      └────────► ServiceState: concurrency limit, budgets for retries and hedges
 //! ```
 //!

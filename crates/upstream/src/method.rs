@@ -10,7 +10,7 @@ use super::{
     metrics::Counters,
     response_cache::ResponseCache,
     settings::{MethodSettings, ServiceSettings},
-    state::{Breaker, Budget, Clock, Latencies},
+    state::{Breakers, Budget, Clock, Latencies},
 };
 
 /// The settings of a method, and the state of its calls. When the settings change, it is replaced
@@ -19,7 +19,7 @@ pub(super) struct MethodState {
     pub(super) name: Arc<str>,
     pub(super) settings: MethodSettings,
     pub(super) service: ServiceState,
-    pub(super) breaker: Arc<Breaker>,
+    pub(super) breakers: Arc<Breakers>,
     pub(super) latencies: Arc<Latencies>,
     /// The last good responses, if the settings have a fallback.
     pub(super) cache: Option<Arc<ResponseCache>>,
@@ -42,7 +42,7 @@ impl MethodState {
         Self {
             name: name.clone(),
             service: service.clone(),
-            breaker: Arc::new(Breaker::new(&settings.breaker)),
+            breakers: Arc::new(Breakers::new(settings.breaker)),
             latencies: Arc::new(Latencies::new()),
             cache: settings.fallback.map(ResponseCache::new).map(Arc::new),
             counters: Arc::default(),
@@ -53,9 +53,9 @@ impl MethodState {
     pub(super) fn with_settings(&self, settings: MethodSettings, service: &ServiceState) -> Self {
         let new = Self::new(&self.name, settings, service);
         Self {
-            breaker: match settings.breaker == self.settings.breaker {
-                true => self.breaker.clone(),
-                false => new.breaker,
+            breakers: match settings.breaker == self.settings.breaker {
+                true => self.breakers.clone(),
+                false => new.breakers,
             },
             cache: match settings.fallback == self.settings.fallback {
                 true => self.cache.clone(),

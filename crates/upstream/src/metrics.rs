@@ -105,7 +105,7 @@ pub(super) fn write(upstreams: &[Upstream], text: &mut String) {
 }
 
 fn breaker_state(method: &MethodState) -> u64 {
-    match method.breaker.state(method.service.clock.now()) {
+    match method.breakers.state(method.service.clock.now()) {
         BreakerState::Closed => 0,
         BreakerState::HalfOpen => 1,
         BreakerState::Open => 2,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::{Router, routing::get};
+use axum::{Router, http::StatusCode, routing::get};
 use catena_util::task::spawn;
 use serde_json::json;
 use tokio::sync::Semaphore;
@@ -43,5 +43,41 @@ async fn waiting_requests_leave_room_for_others() {
     released.add_permits(1);
     for request in waiting {
         assert_eq!(request.await.unwrap().line, "200");
+    }
+}
+
+/// G12.
+#[tokio::test]
+async fn failing_route_leaves_the_other_routes_of_its_upstream_open() {
+    for instances in [1, 3] {
+        let gateway = TestGateway::start().await;
+        let router = Router::new()
+            .route("/reports", get(async || StatusCode::SERVICE_UNAVAILABLE))
+            .route(
+                "/export",
+                get(async || (StatusCode::SERVICE_UNAVAILABLE, [("retry-after", "60")])),
+            )
+            .route("/cart", get(async || "full"));
+        let mut services = Vec::new();
+        for _ in 0..instances {
+            services.push(gateway.service(("shop", ""), router.clone()).await);
+        }
+        let routes =
+            ["/reports", "/export", "/cart"].map(|path| json!({"path": path, "service": "shop"}));
+        gateway.set_routes(json!(routes));
+        gateway.wait_for("/cart").await;
+
+        let mut client = gateway.client().await;
+        let mut refusals = 0;
+        for _ in 0..60 {
+            for path in ["/reports", "/export"] {
+                let failed = client.call("GET", path, None).await;
+                // The service's own responses have no body.
+                refusals += usize::from(!failed.body.is_empty());
+            }
+            let cart = client.call("GET", "/cart", None).await;
+            assert_eq!(cart.status, 200, "{instances} instances: {:?}", cart.body);
+        }
+        assert!(refusals > 0, "the breakers have stayed closed");
     }
 }

@@ -141,6 +141,17 @@ impl RequestContext {
             .ok()?
     }
 
+    /// The name of the route, if the current task handles a request for a configured route of a
+    /// gateway.
+    #[doc(hidden)]
+    pub fn configured_route() -> Option<Arc<str>> {
+        let route = |context: &Arc<Self>| {
+            context.gateway()?.route.get()?;
+            context.route()
+        };
+        CURRENT.try_with(route).ok()?
+    }
+
     /// Runs a future with this as the current context.
     pub fn scope<F: Future>(self: Arc<Self>, future: F) -> impl Future<Output = F::Output> {
         let span = self.span.clone();

@@ -14,7 +14,11 @@ use super::{
     Outcome, ProtectedCall, RequestSender, ResponseDeadline, observed_body::ObservedBody,
     outcome::channel_error,
 };
-use crate::{method::MethodState, metrics::Refusal, state::BreakerPermit};
+use crate::{
+    method::MethodState,
+    metrics::Refusal,
+    state::{Breaker, BreakerPermit},
+};
 
 /// The circuit breaker refuses calls, because too many have failed.
 pub static BREAKER_OPEN: Reason = Reason::new(
@@ -125,6 +129,7 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
 /// passed.
 pub(super) struct Attempt {
     method: Arc<MethodState>,
+    breaker: Arc<Breaker>,
     permit: BreakerPermit,
     deadline: Option<Deadline>,
     /// Whether a timeout counts as a failure of the service.
@@ -138,7 +143,8 @@ impl Attempt {
         response_deadline: Option<ResponseDeadline>,
     ) -> Result<Self> {
         let now = method.service.clock.now();
-        let permit = method.breaker.admit(now, rand::random).map_err(|after| {
+        let breaker = method.breakers.of(RequestContext::configured_route());
+        let permit = breaker.admit(now, rand::random).map_err(|after| {
             method.counters.count_refusal(Refusal::Breaker);
             Span::count_unsent_call(method.service.name.as_str());
             if let Some(span) = Span::current() {
@@ -156,6 +162,7 @@ impl Attempt {
         ];
         Ok(Self {
             method: method.clone(),
+            breaker,
             permit,
             deadline,
             counts_timeout: times_left
@@ -193,10 +200,8 @@ impl Attempt {
             Outcome::Exhausted => self.method.settings.has_own_breaker.then_some(false),
             Outcome::Unknown => None,
         };
-        let MethodState {
-            breaker, service, ..
-        } = &*self.method;
-        breaker.report(self.permit, has_succeeded, service.clock.now());
+        let now = self.method.service.clock.now();
+        self.breaker.report(self.permit, has_succeeded, now);
     }
 }
 

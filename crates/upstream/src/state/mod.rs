@@ -12,7 +12,7 @@ mod rolling_counts;
 #[cfg(test)]
 mod tests;
 
-pub(super) use breaker::{Breaker, BreakerPermit, BreakerState};
+pub(super) use breaker::{Breaker, BreakerPermit, BreakerState, Breakers};
 pub(super) use budget::Budget;
 pub(super) use clock::Clock;
 pub(super) use latencies::Latencies;

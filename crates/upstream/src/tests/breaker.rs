@@ -70,7 +70,7 @@ async fn callers_without_patience_do_not_open_the_breaker() {
     }
 
     let method = upstream.method("POST");
-    let state = method.breaker.state(method.service.clock.now());
+    let state = method.breakers.state(method.service.clock.now());
     assert_eq!(state, BreakerState::Closed);
 }
 

@@ -14,14 +14,14 @@ fn change_keeps_the_state_that_it_does_not_concern() {
     let without_retries = json!({"fallback": "60s", "concurrency": 7, "retries": 0});
     let after = upstream(&upstreams, without_retries).method("GET");
     assert_eq!((before.settings.retries, after.settings.retries), (2, 0));
-    assert!(Arc::ptr_eq(&before.breaker, &after.breaker));
+    assert!(Arc::ptr_eq(&before.breakers, &after.breakers));
     let cache = |method: &MethodState| method.cache.clone().unwrap();
     assert!(Arc::ptr_eq(&cache(&before), &cache(&after)));
     let limit = |method: &MethodState| method.service.limit.clone().unwrap();
     assert!(Arc::ptr_eq(&limit(&before), &limit(&after)));
 
     let changed = upstream(&upstreams, json!({"breaker": "classic"})).method("GET");
-    assert!(!Arc::ptr_eq(&after.breaker, &changed.breaker));
+    assert!(!Arc::ptr_eq(&after.breakers, &changed.breakers));
     assert!(Arc::ptr_eq(&after.counters, &changed.counters));
     assert!(changed.cache.is_none());
 }

@@ -1,11 +1,13 @@
 //! [`Breaker`]: refuses calls to a method that fails, so that callers get an answer at once, and
 //! the service gets time to recover.
 
+mod by_route;
 mod classic;
 mod sre;
 
 use std::time::Duration;
 
+pub(crate) use self::by_route::Breakers;
 use self::{classic::ClassicBreaker, sre::SreBreaker};
 use super::{Counts, RollingCounts};
 use crate::settings::{BreakerKind, BreakerSettings};
@@ -19,7 +21,7 @@ pub(crate) enum Breaker {
 }
 
 /// What a breaker does with calls.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum BreakerState {
     /// All calls pass.
     Closed,
