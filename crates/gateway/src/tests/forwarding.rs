@@ -168,6 +168,45 @@ async fn trailers_after_a_body_of_known_length_reach_the_service_and_its_mirror(
     }
 }
 
+/// G13.
+#[tokio::test]
+async fn body_of_unknown_length_reaches_the_service_with_its_length() {
+    let gateway = TestGateway::start().await;
+    let service = EchoService::start().await;
+    gateway.set_routes(json!([
+        {"path": "/default", "url": service.url(), "body-bytes-max": 300_000},
+        {"path": "/stream", "url": service.url(), "buffer-requests": false},
+    ]));
+    let upload = |line, length: usize| {
+        let mut request = Message::new(line, &[("transfer-encoding", "chunked")]);
+        request.body = (0..length).map(|index| (index % 251) as u8).collect();
+        request
+    };
+
+    for version in [Version::Http1, Version::Http2] {
+        // In memory, in a file that is read at once, and in a file that is read in parts.
+        for length in [1, 16_384, 16_385, 300_000] {
+            for line in ["POST /default", "GET /default"] {
+                let request = upload(line, length);
+                assert_eq!(request.send(version, gateway.address()).await.line, "200");
+                let received = service.take_requests().remove(0);
+                assert_eq!(received.headers["content-length"], length.to_string());
+                assert!(!received.headers.contains_key("transfer-encoding"));
+                assert!(received.body == request.body, "{line}: {length} bytes");
+            }
+        }
+
+        let too_long = upload("POST /default", 300_001);
+        assert_eq!(too_long.send(version, gateway.address()).await.line, "413");
+        assert!(service.take_requests().is_empty());
+
+        let streamed = upload("POST /stream", 300_000);
+        assert_eq!(streamed.send(version, gateway.address()).await.line, "200");
+        let received = service.take_requests().remove(0);
+        assert_eq!(received.headers["transfer-encoding"], "chunked");
+    }
+}
+
 /// Accepts a WebSocket if its `Origin` passes the check that the header `x-check` names.
 async fn check_origin(headers: HeaderMap, upgrade: WebSocketUpgrade) -> impl IntoResponse {
     let own = format!("http://{}", headers["host"].to_str().unwrap());

@@ -53,7 +53,7 @@ impl Peers {
                 {"path": "/exchange", "service": "tasks", "grpc": "echo.Tasks/Exchange"},
                 {"path": "/download", "service": "tasks", "grpc": "echo.Tasks/Download"},
                 {"path": "/echo.Tasks/{method}", "service": "tasks"},
-                {"path": "/web/{*rest}", "service": "web"},
+                {"path": "/web/{*rest}", "service": "web", "buffer-requests": false},
             ]
         }));
         gateway.wait_for("/tasks").await;

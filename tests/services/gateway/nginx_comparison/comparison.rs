@@ -43,7 +43,6 @@ fn nginx_settings(url: &str) -> String {
     format!(
         "
         proxy_http_version 1.1;
-        proxy_request_buffering off;
         proxy_pass_header Date;
         proxy_pass_header Server;
         underscores_in_headers on;
@@ -102,7 +101,7 @@ async fn exchange(
     service.respond_with(case.sent.response.clone());
     let mut response = case.sent.request.send(version, proxy).await;
     let requests = service.take_requests().try_into();
-    let Ok([mut request]): Result<[Message; 1], _> = requests else {
+    let Ok([request]): Result<[Message; 1], _> = requests else {
         panic!(
             "the service must get {} once: {response:?}",
             case.sent.request.line
@@ -110,15 +109,10 @@ async fn exchange(
     };
 
     response.headers.remove("connection");
-    for (received, sent) in [
-        (&mut request, &case.sent.request),
-        (&mut response, &case.sent.response),
-    ] {
-        received.headers.remove("transfer-encoding");
-        // A proxy that has got all chunks may send their length.
-        if sent.headers.contains_key("transfer-encoding") {
-            received.headers.remove("content-length");
-        }
+    response.headers.remove("transfer-encoding");
+    // A proxy that has got all chunks may send their length.
+    if case.sent.response.headers.contains_key("transfer-encoding") {
+        response.headers.remove("content-length");
     }
     Exchange { request, response }
 }

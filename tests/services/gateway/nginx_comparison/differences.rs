@@ -76,7 +76,7 @@ fn repeated_headers(_case: &Case, expected: &mut Exchange, _found: &Exchange) {
     }
 }
 
-fn gzip_in_requests(case: &Case, expected: &mut Exchange, found: &Exchange) {
+fn gzip_in_requests(case: &Case, expected: &mut Exchange, _found: &Exchange) {
     let sent = &case.sent.request;
     let is_json = JSON_TYPES
         .iter()
@@ -85,11 +85,8 @@ fn gzip_in_requests(case: &Case, expected: &mut Exchange, found: &Exchange) {
         expected.request.headers.remove("content-encoding");
         expected.request.headers.remove("content-length");
         expected.request.body = decompress(&sent.body).unwrap();
-        // The gateway knows the new length only if the whole body has arrived.
-        if found.request.headers.contains_key("content-length") {
-            let length = expected.request.body.len().to_string();
-            expected.request.add("content-length", &length);
-        }
+        let length = expected.request.body.len().to_string();
+        expected.request.add("content-length", &length);
     }
 }
 
@@ -126,6 +123,10 @@ fn gzip_in_responses(case: &Case, expected: &mut Exchange, found: &Exchange) {
 
 fn trailers(case: &Case, expected: &mut Exchange, _found: &Exchange) {
     expected.request.trailers = case.sent.request.trailers.clone();
+    if case.sent.request.headers.contains_key("trailer") {
+        expected.request.headers.remove("content-length");
+        expected.request.add("transfer-encoding", "chunked");
+    }
     if has(&case.sent.request, "te", "trailers") {
         expected.request.add("te", "trailers");
         expected.response.trailers = case.sent.response.trailers.clone();

@@ -14,12 +14,16 @@ use bytes::Bytes;
 use catena_util::task::spawn_blocking;
 use flate2::{Compression, read::GzEncoder};
 use futures_util::stream;
-use http_body::Frame;
+use http_body::{Frame, SizeHint};
 
 /// Larger files are read in parts of this size, on other threads.
 const PART_BYTES: u64 = 128 << 10;
 
-pub(super) fn body(mut file: File, range: Range<u64>, compresses: bool) -> io::Result<Body> {
+pub(in crate::routing) fn body(
+    mut file: File,
+    range: Range<u64>,
+    compresses: bool,
+) -> io::Result<Body> {
     let length = range.end - range.start;
     if length <= PART_BYTES && !compresses {
         let mut bytes = vec![0; length as usize];
@@ -89,5 +93,9 @@ impl http_body::Body for CountedBody {
 
     fn is_end_stream(&self) -> bool {
         self.left == 0
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.left)
     }
 }

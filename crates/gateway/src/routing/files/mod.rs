@@ -15,6 +15,7 @@ mod page;
 mod response;
 
 pub(super) use aliases::aliases;
+pub(super) use body::body;
 pub(super) use confinement::relative_path;
 pub(super) use folder::Folder;
 pub(super) use page::accepts_html;

@@ -5,10 +5,10 @@
 //!                                     └────► mirror ────► another service
 //! ```
 //!
-//! Bodies and trailers are passed on in both directions as they arrive. The service gets the headers
-//! of the client, except hop-by-hop headers and those that only the gateway may set. Further headers
-//! contain the client's address (`headers.rs`). After the handshake of a WebSocket, its bytes are
-//! copied without being interpreted.
+//! Bodies and trailers are passed on in both directions as they arrive. Only a request body of unknown
+//! length is read first (`spool.rs`). The service gets the headers of the client, except hop-by-hop
+//! headers and those that only the gateway may set. Further headers contain the client's address
+//! (`headers.rs`). After the handshake of a WebSocket, its bytes are copied without being interpreted.
 
 mod body;
 mod departure;
@@ -18,6 +18,7 @@ pub(super) mod headers;
 mod mirror;
 mod path;
 mod route;
+mod spool;
 mod upstream_client;
 mod websocket;
 

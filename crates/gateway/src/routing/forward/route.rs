@@ -24,7 +24,7 @@ use super::{
     destinations::Destinations,
     headers,
     mirror::Mirror,
-    path,
+    path, spool,
     websocket::{self, Handshake},
 };
 use crate::routing::{
@@ -178,6 +178,13 @@ impl Route {
                 .await;
             }
             Target::Services(_) | Target::Url(_) => {}
+        }
+
+        if protocol == Protocol::Http
+            && settings.forwarding.buffer_requests
+            && spool::is_needed(request)
+        {
+            boxed(|| spool::read(request)).await?;
         }
 
         let handshake = Handshake::begin(request);

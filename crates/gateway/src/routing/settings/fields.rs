@@ -195,6 +195,7 @@ impl Fields {
             conventions,
             envelope,
             preserve_host,
+            buffer_requests,
             decompress_requests,
             compress_responses,
             default_language,
@@ -219,6 +220,7 @@ impl Fields {
             RouteOption::new("conventions", conventions, &[Grpc]),
             RouteOption::new("envelope", envelope, &[Grpc]),
             RouteOption::new("preserve-host", preserve_host, &[Service, Url]),
+            RouteOption::new("buffer-requests", buffer_requests, &[Service, Url]),
             RouteOption::new("decompress-requests", decompress_requests, &[Service, Url]),
             RouteOption::new(
                 "compress-responses",
@@ -409,6 +411,7 @@ impl Fields {
         let default = Forwarding::default();
         Forwarding {
             preserve_host: self.preserve_host.unwrap_or(default.preserve_host),
+            buffer_requests: self.buffer_requests.unwrap_or(default.buffer_requests),
             decompress_requests: self
                 .decompress_requests
                 .unwrap_or(default.decompress_requests),

@@ -179,6 +179,13 @@ pub(super) struct Fields {
     ///
     /// Example: `{ path: /shop/**, service: shop, preserve-host: true }`
     pub(super) preserve_host: Option<bool>,
+    /// Whether a request body of unknown length is read first, so that the upstream gets a
+    /// `Content-Length`. Turn it off for an upstream that answers while the body still arrives.
+    ///
+    /// Default: `true`
+    ///
+    /// Example: `{ path: /speech, service: shop, buffer-requests: false }`
+    pub(super) buffer_requests: Option<bool>,
     /// Whether a request body in gzip is decompressed for the upstream.
     ///
     /// Default: `true`

@@ -198,6 +198,8 @@ impl ConfiguredRoute for RouteSettings {
 pub(in crate::routing) struct Forwarding {
     /// Whether the service gets the `Host` of the client, in place of its own address.
     pub(in crate::routing) preserve_host: bool,
+    /// Whether a body of unknown length is read before it is passed on.
+    pub(in crate::routing) buffer_requests: bool,
     pub(in crate::routing) decompress_requests: bool,
     pub(in crate::routing) compress_responses: bool,
     /// Whether requests without `Accept-Language` get the language of the gateway.
@@ -208,6 +210,7 @@ impl Default for Forwarding {
     fn default() -> Self {
         Self {
             preserve_host: false,
+            buffer_requests: true,
             decompress_requests: true,
             compress_responses: true,
             default_language: false,
