@@ -36,7 +36,7 @@ pub use decode::{DecodeError, decode, position, read_file, secret};
 pub use list::{list, trim};
 pub use member_url::MemberUrl;
 pub use nearest::{nearest, suggestion};
-pub use percent::percent_decode;
+pub use percent::{percent_decode, percent_decode_lossy};
 pub use point_in_time::{PointInTime, point_in_time};
 pub use printable::printable;
 pub use quantity::{bytes, cores, percentage, share, weight};

@@ -168,6 +168,31 @@ async fn trailers_after_a_body_of_known_length_reach_the_service_and_its_mirror(
     }
 }
 
+#[tokio::test]
+async fn path_that_is_not_utf_8_reaches_the_service_unless_a_rule_refuses_it() {
+    let gateway = TestGateway::start().await;
+    let service = EchoService::start().await;
+    gateway.set_routes(json!([
+        {"path": "/files/{*rest}", "url": service.url()},
+        {"path": "/files/staff/{*rest}", "status": 403},
+    ]));
+
+    for path in ["/files/caf%E9.pdf", "/files/%B1%A8%B8%E6.doc"] {
+        assert_eq!(get(&gateway, path, &[]).await.line, "200");
+        assert_eq!(service.take_requests()[0].line, format!("GET {path}"));
+    }
+    for (path, status) in [
+        ("/files/staff/caf%E9.pdf", "403"),
+        ("/files/STAFF%2F%E9", "403"),
+        ("/files/staff;%E9/a", "403"),
+        ("/files/%E9%2F..%2Fstaff", "400"),
+        ("/files/%E9%00", "400"),
+        ("/files/%E9%zz", "400"),
+    ] {
+        assert_eq!(get(&gateway, path, &[]).await.line, status, "{path}");
+    }
+}
+
 /// G13.
 #[tokio::test]
 async fn body_of_unknown_length_reaches_the_service_with_its_length() {

@@ -7,6 +7,7 @@ use std::{
 
 use axum::body::Body;
 pub use catena_text::percent_decode as decode;
+use catena_text::percent_decode_lossy;
 use http::Request;
 
 use crate::error::{Error, Result, reasons};
@@ -67,6 +68,20 @@ impl HeadLimits {
 /// interpret as a different path (400): paths with dot segments (plain or encoded), with invalid
 /// escapes, with NUL, or that are not UTF-8. `%2F` is allowed; it is part of its segment.
 pub fn admit(request: &Request<Body>) -> Result<()> {
+    admit_with(request, decode)
+}
+
+/// Like [`admit`], for a request that another server handles. Its path need not be UTF-8: old links
+/// have names in GBK or Latin-1.
+#[doc(hidden)]
+pub fn admit_forwarded(request: &Request<Body>) -> Result<()> {
+    admit_with(request, percent_decode_lossy)
+}
+
+/// Decodes a segment, or refuses it.
+type Decode = fn(&str) -> Option<String>;
+
+fn admit_with(request: &Request<Body>, decode: Decode) -> Result<()> {
     let limits = HeadLimits::current();
     let target = request.uri().path_and_query();
     if target.is_some_and(|target| target.as_str().len() > limits.target_bytes) {
@@ -84,7 +99,7 @@ pub fn admit(request: &Request<Body>) -> Result<()> {
 
     let path = request.uri().path();
     let may_be_ambiguous = path.bytes().any(|byte| matches!(byte, b'.' | b'%'));
-    if !may_be_ambiguous || path.split('/').all(is_plain) {
+    if !may_be_ambiguous || path.split('/').all(|segment| is_plain(segment, decode)) {
         Ok(())
     } else {
         Err(Error::of(&reasons::INVALID_PATH))
@@ -92,7 +107,7 @@ pub fn admit(request: &Request<Body>) -> Result<()> {
 }
 
 /// Whether other software interprets a segment in the same way.
-fn is_plain(segment: &str) -> bool {
+fn is_plain(segment: &str, decode: Decode) -> bool {
     match segment.contains('%') {
         true => decode(segment).is_some_and(|text| !has_dots(&text) && !text.contains('\0')),
         false => !has_dots(segment),

@@ -257,7 +257,12 @@ impl Steps {
             false => hosts.admit(request)?,
         }
 
-        target::admit(request)?;
+        let is_forwarded = rules.is_some_and(|rules| rules.is_forwarded);
+        if is_forwarded {
+            target::admit_forwarded(request)?;
+        } else {
+            target::admit(request)?;
+        }
         if let Some(cors) = cors
             && let Some(response) = cors.preflight(request)?
         {
@@ -265,7 +270,7 @@ impl Steps {
         }
 
         let has_listed_origin = cors.is_some_and(CorsCheck::has_listed_origin);
-        if rules.is_some_and(|rules| rules.is_forwarded) {
+        if is_forwarded {
             if matches!(hosts, Hosts::Loopback(_)) && !has_listed_origin {
                 origin::admit_forwarded(request)?;
             }

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use catena_text::percent_decode_lossy;
+
 use super::{overlap::spell, spelling::fold_case};
 use crate::admit::target::decode;
 
@@ -53,7 +55,10 @@ impl Segment {
     /// Parses literal text, or a parameter in braces.
     pub fn parse(text: &str) -> Option<Self> {
         let Some(name) = text.strip_prefix('{') else {
-            let is_literal = !text.contains(['{', '}', '?', '#']) && text != "." && text != "..";
+            let is_literal = !text.contains(['{', '}', '?', '#'])
+                && text != "."
+                && text != ".."
+                && decode(text).is_some();
             let decoded = decode_segment(text).filter(|_| is_literal)?;
             return Some(Self::Literal(decoded.into_owned()));
         };
@@ -106,10 +111,11 @@ fn is_foreign(text: &str) -> bool {
 }
 
 /// Decodes the percent encoding of a segment. An encoded slash stays encoded, because it does not
-/// separate segments. Returns `None` if the encoding is invalid.
+/// separate segments. Returns `None` if an escape is invalid. Bytes that are not UTF-8 are replaced, so
+/// that parameters match them, and no rule is skipped.
 pub(super) fn decode_segment(text: &str) -> Option<Cow<'_, str>> {
     match text.contains('%') {
-        true => Some(decode(text)?.replace('/', "%2F").into()),
+        true => Some(percent_decode_lossy(text)?.replace('/', "%2F").into()),
         false => Some(text.into()),
     }
 }

@@ -19,7 +19,7 @@ const METHODS: [&str; 8] = [
 
 /// Segments of paths. nginx decodes a path that it changes, so its routes that change paths get only
 /// the first [`PLAIN_SEGMENTS`].
-const SEGMENTS: [&str; 10] = [
+const SEGMENTS: [&str; 12] = [
     "a",
     "B.txt",
     "~x",
@@ -27,6 +27,8 @@ const SEGMENTS: [&str; 10] = [
     "a%2Fb",
     "%41",
     "%e7%94%a8",
+    "caf%E9",
+    "%B1%A8%B8%E6",
     "a;b=c",
     "a+b:c",
     "",

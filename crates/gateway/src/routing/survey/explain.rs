@@ -161,7 +161,12 @@ impl Survey {
             }
             verdict = verdict.and(maintenance);
         }
-        verdict = verdict.and(target::admit(&request.clone().map(|()| Body::empty())));
+        let admit = if chosen.is_some_and(|route| route.rules().is_forwarded) {
+            target::admit_forwarded
+        } else {
+            target::admit
+        };
+        verdict = verdict.and(admit(&request.clone().map(|()| Body::empty())));
 
         if let Some(route) = chosen {
             self.add_restrictions(route, &request, &mut explanation);
