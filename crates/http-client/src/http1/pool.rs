@@ -121,7 +121,10 @@ impl Http1Pool {
                 reason: error_chain(&error),
             };
 
-            let handshake = http1::handshake(TokioIo::new(stream)).await;
+            let handshake = http1::Builder::new()
+                .ignore_invalid_headers_in_responses(true)
+                .handshake(TokioIo::new(stream))
+                .await;
             let (mut sender, connection) = handshake.map_err(failure)?;
             // The task ends with the response, to which it also reports its errors.
             spawn(connection.with_upgrades());

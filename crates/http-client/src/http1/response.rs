@@ -39,11 +39,13 @@ pub(super) fn parse_head(input: &mut BytesMut, is_head: bool) -> Result<Option<H
     loop {
         let mut fields = [const { MaybeUninit::uninit() }; FIELDS_MAX];
         let mut parsed = httparse::Response::new(&mut []);
-        let config = ParserConfig::default();
-        let status = config.parse_response_with_uninit_headers(&mut parsed, input, &mut fields);
+        let status = ParserConfig::default()
+            .ignore_invalid_headers_in_responses(true)
+            .parse_response_with_uninit_headers(&mut parsed, input, &mut fields);
         let Status::Complete(length) = status.map_err(|error| error.to_string())? else {
             return incomplete(input, HEAD_BYTES_MAX, "the head");
         };
+        check_omitted_fields(&input[..length], parsed.headers.len())?;
 
         let head = match parsed.code {
             Some(100 | 102..200) => None,
@@ -54,6 +56,35 @@ pub(super) fn parse_head(input: &mut BytesMut, is_head: bool) -> Result<Option<H
             return Ok(head);
         }
     }
+}
+
+/// A header that HTTP does not allow, such as `X-Time(ms)`, is omitted, and the response is still used.
+/// That is not safe if the line can belong to another header, or can state the length of the body.
+fn check_omitted_fields(head: &[u8], parsed_fields: usize) -> Result<(), Invalid> {
+    let line_breaks = head.iter().filter(|byte| **byte == b'\n').count();
+    // The status line and the empty line are no fields.
+    if line_breaks == parsed_fields + 2 {
+        return Ok(());
+    }
+
+    for line in head.trim_ascii().split(|byte| *byte == b'\n').skip(1) {
+        let mut parts = line.trim_ascii_end().splitn(2, |byte| *byte == b':');
+        let name = parts.next().unwrap_or_default();
+        if !name.iter().all(|byte| *byte > b' ') {
+            return Err("a header name has white space or a control character".to_owned());
+        }
+
+        let is_framing = name.eq_ignore_ascii_case(b"content-length")
+            || name.eq_ignore_ascii_case(b"transfer-encoding");
+        if is_framing
+            && parts
+                .next()
+                .is_none_or(|value| HeaderValue::from_bytes(value).is_err())
+        {
+            return Err("invalid Content-Length or Transfer-Encoding".to_owned());
+        }
+    }
+    Ok(())
 }
 
 fn incomplete<T>(input: &[u8], bytes_max: usize, what: &str) -> Result<Option<T>, Invalid> {
@@ -314,7 +345,13 @@ mod tests {
         Ok((head.response.status().as_u16(), content, is_reusable))
     }
 
-    const VALID: [(&str, u16, &str, bool); 13] = [
+    const VALID: [(&str, u16, &str, bool); 14] = [
+        (
+            "1.1 200 OK|x-time(ms): 7|x: \x01|content-length: 2||ab",
+            200,
+            "ab",
+            true,
+        ),
         ("1.1 200 OK|content-length: 2||ab", 200, "ab", true),
         ("1.1 200 OK|Content-Length: 2, 2||ab", 200, "ab", true),
         ("1.1 200 OK|content-length: 1||ab", 200, "a", false),
@@ -394,6 +431,8 @@ mod tests {
             ("1.1 200 OK|transfer-encoding: gzip, chunked||", "alone"),
             ("1.1 101 Switching|upgrade: h2c||", "not requested"),
             ("1.1 200 OK|a: b| folded||", "header name"),
+            ("1.1 200 OK|transfer-encoding : chunked||", "header name"),
+            ("1.1 200 OK|content-length: 1\x01||a", "Content-Length"),
             (&long, "more than"),
         ] {
             let error = parse(&wire(text), 1 << 20).unwrap_err();
