@@ -11,7 +11,7 @@ use http::Extensions;
 pub struct CallRules {
     /// For fields of the request, the claim of the token that sets them.
     pub claims: BTreeMap<String, String>,
-    /// Whether a body with a field that the message lacks is refused, and a query that misspells one.
+    /// Whether a body with a field that the message lacks is refused. A misspelt field is always refused.
     pub refuses_unknown_fields: bool,
     /// Whether instances are called even if their registrations do not say gRPC.
     pub assumes_grpc: bool,

@@ -18,7 +18,7 @@ use serde::de::value::{self, StrDeserializer};
 use super::{field_mask, parameter::text_to_json, scalar};
 use crate::schema::{
     any_types::TypeResolver,
-    fields::{WellKnown, find, is_null_value},
+    fields::{WellKnown, find, is_null_value, similar},
 };
 
 /// The capacity of the buffer at the start. Most messages are smaller.
@@ -65,6 +65,19 @@ macro_rules! field {
             is_group: $descriptor.is_group(),
         }
     };
+}
+
+/// The field of which an unknown name is another spelling, if its value would be lost. An object can
+/// have both `id` and `_id`, and `null` is no value.
+fn misspelt_field(
+    message: &MessageDescriptor,
+    name: &str,
+    values: &Object,
+) -> Option<FieldDescriptor> {
+    let is_given = |name: &str| values.get(name).is_some_and(|value| *value != Json::Null);
+    let field = similar(message, name).next()?;
+    let is_lost = is_given(name) && !is_given(field.name()) && !is_given(field.json_name());
+    is_lost.then_some(field)
 }
 
 impl<'a, 'b> Encoder<'a, 'b> {
@@ -202,6 +215,13 @@ impl<'a, 'b> Encoder<'a, 'b> {
                 }
             } else if let Some(extension) = message.get_extension_by_json_name(name) {
                 self.field(&field!(extension), json);
+            } else if let Some(field) = misspelt_field(message, name, values) {
+                let field = field.name();
+                self.violate(
+                    "unknown",
+                    &format!("是未知字段，是否应为{field}"),
+                    &format!("is not a known field: did you mean {field}?"),
+                );
             } else if self.refuses_unknown_fields && name != "@type" {
                 self.violate("unknown", "是未知字段", "is not a known field");
             }

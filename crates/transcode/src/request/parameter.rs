@@ -54,7 +54,7 @@ impl Parameter {
                 // A form sends its empty fields too.
                 Ok(parameter) if is_empty && !parameter.can_be_empty(rules) => {}
                 Ok(parameter) if is_wanted(&parameter)? => found.push(parameter),
-                Err(Miss::Misspelt(field)) if rules.refuses_unknown_fields || rules.follows_gin => {
+                Err(Miss::Misspelt(field)) => {
                     let field = field.name();
                     return Err(refusal(
                         &name,

@@ -501,6 +501,25 @@ mod tests {
         }
     }
 
+    /// G14.
+    #[test]
+    fn misspelt_field_is_refused_unless_no_value_is_lost() {
+        for (read, field) in [
+            (from_query("CustomerName=Ann"), "CustomerName"),
+            (from_query("item.NAME=tea"), "item.NAME"),
+            (from_body(r#"{"customername": "Ann"}"#), "customername"),
+            (from_body(r#"{"item": {"Name": "tea"}}"#), "item.Name"),
+        ] {
+            let error = read.unwrap_err();
+            let violation = &error.violations()[0];
+            assert_eq!(violation.field, field);
+            assert!(violation.message.contains("did you mean"), "{violation:?}");
+        }
+
+        let read = from_body(r#"{"id": 7, "_id": "4f", "Note": null}"#);
+        assert_eq!(read.unwrap(), json!({"id": "7"}));
+    }
+
     #[test]
     fn malformed_bodies_are_refused() {
         for (body, reason) in [
