@@ -70,6 +70,18 @@ impl JsonWriter<'_, '_> {
     }
 }
 
+/// protoc-gen-go keeps these names for methods, and appends `_` to a field that would have one.
+const METHOD_NAMES: [&str; 8] = [
+    "Descriptor",
+    "ExtensionMap",
+    "ExtensionRangeArray",
+    "Marshal",
+    "ProtoMessage",
+    "Reset",
+    "String",
+    "Unmarshal",
+];
+
 /// The name of a field in Go: `team_name` becomes `TeamName`, and `line_1` becomes `Line_1`.
 fn go_name(name: &str) -> String {
     let mut converted = String::new();
@@ -84,5 +96,26 @@ fn go_name(name: &str) -> String {
         }
         begins_word = character == '_' || character.is_ascii_digit();
     }
+    if METHOD_NAMES.contains(&converted.as_str()) {
+        converted.push('_');
+    }
     converted
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_those_of_protoc_gen_go() {
+        for (name, expected) in [
+            ("team_name", "TeamName"),
+            ("line_1", "Line_1"),
+            ("string", "String_"),
+            ("proto_message", "ProtoMessage_"),
+            ("string_value", "StringValue"),
+        ] {
+            assert_eq!(go_name(name), expected);
+        }
+    }
 }
