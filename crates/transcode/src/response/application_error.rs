@@ -9,6 +9,10 @@ use tonic::{Code, Status};
 /// name begins with `grpc-`.
 const CODE: &str = "grpc-application-code";
 
+/// Kitex's own status for a service that the server lacks. An application can use this number too,
+/// so the message must fit as well.
+const KITEX_UNKNOWN_SERVICE: i64 = 20;
+
 /// Adds the application's code, if the trailers have one, to the status that was read from them.
 pub(crate) fn with_code(mut status: Status, trailers: &HeaderMap) -> Status {
     let code = match HandlerError::of(trailers) {
@@ -18,6 +22,9 @@ pub(crate) fn with_code(mut status: Status, trailers: &HeaderMap) -> Status {
             .and_then(|code| code.to_str().ok()?.parse::<i64>().ok())
             .filter(|code| *code > Code::Unauthenticated as i64),
     };
+    if code == Some(KITEX_UNKNOWN_SERVICE) && status.message().starts_with("unknown service") {
+        return Status::unimplemented(status.message());
+    }
     if let Some(code) = code {
         status.metadata_mut().insert(CODE, code.into());
     }
@@ -39,4 +46,22 @@ pub(super) fn new(code: i64, status: Status) -> Error {
         _ => refusal(400),
     };
     error.with_application_code(code).with_source(status)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_service_of_kitex_is_no_error_of_the_application() {
+        let trailers = HeaderMap::from_iter([(Status::GRPC_STATUS, 20.into())]);
+        let missing = with_code(Status::unknown("unknown service Shop"), &trailers);
+        assert_eq!(
+            (missing.code(), code(&missing)),
+            (Code::Unimplemented, None)
+        );
+
+        let refusal = with_code(Status::unknown("sold out"), &trailers);
+        assert_eq!(code(&refusal), Some(20));
+    }
 }
