@@ -198,7 +198,8 @@ fn build_config(
     for pair in files {
         certificates.read(&pair.certificate, &pair.key)?;
     }
-    let config = match files.first().and_then(|first| first.client_ca.as_ref()) {
+    let client_ca = files.first().and_then(|first| first.client_ca.as_ref());
+    let config = match client_ca {
         Some(path) => with_clients(&Trust::read(path)?),
         None => ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
@@ -206,6 +207,11 @@ fn build_config(
             .with_no_client_auth(),
     };
     let mut config = config.with_cert_resolver(Arc::new(certificates));
+    // Without tickets, only the last 256 clients could resume their sessions. A client with a
+    // certificate gets none, because a ticket would outlast a certificate that expires.
+    if client_ca.is_none() {
+        config.ticketer = ring::Ticketer::new().expect("the system has random numbers");
+    }
     config.alpn_protocols = PROTOCOLS.map(|name| name.as_bytes().to_vec()).into();
     Ok(config)
 }
