@@ -13,6 +13,7 @@ pub(crate) const KEY_PLACES: &[(&str, &[&str])] = &[
             "request-headers",
             "response-headers",
             "preserve-host",
+            "buffer-requests",
             "folder",
             "redirect",
             "mirror",
@@ -23,7 +24,14 @@ pub(crate) const KEY_PLACES: &[(&str, &[&str])] = &[
     ("below gateway.policies", &["load-shedding", "paths"]),
     (
         "in an entry of gateway.policies.paths",
-        &["limits", "workers", "queue", "critical", "respond-async"],
+        &[
+            "limits",
+            "open-responses",
+            "workers",
+            "queue",
+            "critical",
+            "respond-async",
+        ],
     ),
     (
         "below gateway.upstreams.SERVICE",

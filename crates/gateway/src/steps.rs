@@ -38,7 +38,7 @@ use crate::{
     endpoints::RESERVED_PATHS,
     idempotency,
     jobs::{JobHandler, Jobs},
-    policies::{Policies, Quota},
+    policies::{Policies, Quota, hold_during},
     routing::{FoundRoute, Routing, Sender},
 };
 
@@ -55,7 +55,10 @@ pub const STEPS: [(&str, &str); 16] = [
     ("token", "applies the access rules"),
     ("verified headers", "removes those that the client has sent"),
     ("rate limits", "counts the request for its policy"),
-    ("overload", "sheds load, and waits for a worker"),
+    (
+        "overload",
+        "limits open responses, sheds load, and waits for a worker",
+    ),
     ("auth-request", "asks the route's service"),
     ("job", "stores a request with Prefer: respond-async"),
     ("target", "calls the upstream, or serves the response"),
@@ -143,6 +146,7 @@ impl Steps {
         }
 
         let mut admission = None;
+        let mut places = None;
         let mut becomes_job = false;
         if let Some(policies) = self.policies.find(request)? {
             policies.limit_rate(request, quota).await?;
@@ -150,15 +154,20 @@ impl Steps {
             // A job waits for its worker when it runs.
             becomes_job = policies.permit_jobs() && self.jobs.accepts(request);
             if !becomes_job {
-                admission = Some(policies.admit().await?);
+                places = policies.take_places(request)?;
+                admission = Some(policies.admit(places.clone()).await?);
             }
         }
 
         let work = pin!(self.serve_admitted(request, found.as_ref(), protocol, becomes_job));
-        match admission {
-            Some(admission) => admission.run(work).await,
-            None => work.await,
-        }
+        let response = match admission {
+            Some(admission) => admission.run(work).await?,
+            None => work.await?,
+        };
+        Ok(match places {
+            Some(places) => response.map(|body| hold_during(body, places)),
+            None => response,
+        })
     }
 
     /// The steps that a request passes while it occupies its worker.

@@ -27,18 +27,27 @@ pub const UNBUFFERED: [(&str, &str); 2] = [
 static PERMITS: LazyLock<Arc<Semaphore>> =
     LazyLock::new(|| Arc::new(Semaphore::new(connections_max() / 4 * 3)));
 
-/// Releases the worker and the counters that the current request occupies. The gateway's policies
-/// set it; a program without them has nothing to release.
-pub static RELEASE_ADMISSION: OnceLock<fn()> = OnceLock::new();
+/// A resource that a request keeps for as long as it stays open.
+pub type Kept = Arc<dyn Send + Sync>;
+
+/// Releases the worker and the counters that the current request occupies, and returns the rest. The
+/// gateway's policies set it; a program without them has nothing to release.
+pub static RELEASE_ADMISSION: OnceLock<fn() -> Option<Kept>> = OnceLock::new();
+
+/// Counts a request as one that stays open, until it is dropped.
+pub struct Permit {
+    _of_process: OwnedSemaphorePermit,
+    _of_policies: Option<Kept>,
+}
 
 /// Counts the current request as one that stays open, until the permit is dropped. Also releases
 /// the admission of the request, so that its worker can run another request. Fails with
 /// `OVERLOADED` if too many requests stay open.
-pub fn acquire_permit() -> Result<OwnedSemaphorePermit> {
+pub fn acquire_permit() -> Result<Permit> {
     let permit = PERMITS.clone().try_acquire_owned();
     let permit = permit.map_err(|_full| Error::of(&reasons::OVERLOADED))?;
-    if let Some(release) = RELEASE_ADMISSION.get() {
-        release();
-    }
-    Ok(permit)
+    Ok(Permit {
+        _of_process: permit,
+        _of_policies: RELEASE_ADMISSION.get().and_then(|release| release()),
+    })
 }

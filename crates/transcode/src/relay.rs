@@ -20,13 +20,13 @@ use axum::{
     },
     response::Response,
 };
-use catena_middleware::{error::Error, websocket::close};
+use catena_middleware::{error::Error, long_requests::Permit, websocket::close};
 use futures_util::{
     Sink, SinkExt, Stream, StreamExt,
     stream::{self, BoxStream},
 };
 use tokio::{
-    sync::{OwnedSemaphorePermit, mpsc},
+    sync::mpsc,
     time::{Instant, MissedTickBehavior, interval_at, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -137,7 +137,7 @@ pub fn respond<C: Conversation>(
     conversation: C,
     stream: GrpcStream<C::Message>,
     closing: CancellationToken,
-    permit: OwnedSemaphorePermit,
+    permit: Permit,
 ) -> Response {
     let GrpcStream {
         sender,
@@ -318,7 +318,6 @@ mod tests {
     use tokio::{
         io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
         net::{TcpListener, TcpStream},
-        sync::Semaphore,
     };
 
     use super::*;
@@ -372,7 +371,7 @@ mod tests {
             let (sender, _input) = request_stream::<Texts>();
             let messages = stream::pending::<Result<String, Status>>().boxed();
             let stream = GrpcStream { sender, messages };
-            let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+            let permit = catena_middleware::long_requests::acquire_permit().unwrap();
             respond(upgrade, Texts, stream, CancellationToken::new(), permit)
         };
         let router = Router::new().route("/", get(handler));

@@ -36,7 +36,7 @@ use catena_config::{AppName, Meta, center::Watch};
 use catena_middleware::{
     error::Error,
     extract::Query,
-    long_requests::{self, KEEP_ALIVE, UNBUFFERED},
+    long_requests::{self, KEEP_ALIVE, Permit, UNBUFFERED},
     validate::Violation,
     websocket::Upgrade,
 };
@@ -44,10 +44,7 @@ use catena_nacos::error::Result;
 use futures_util::{Stream, StreamExt, stream};
 use http::HeaderMap;
 use serde::Serialize;
-use tokio::{
-    sync::OwnedSemaphorePermit,
-    time::{Instant, sleep_until},
-};
+use tokio::time::{Instant, sleep_until};
 
 use super::{event_id::EventId, extract::AppPath, router::Api, websocket};
 
@@ -95,7 +92,7 @@ pub(super) struct EventStream {
     watch: Option<(Watch, EventId)>,
     /// After a failure, the time of the next attempt.
     retry_at: Option<Instant>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 pub(super) async fn follow(

@@ -2,7 +2,9 @@
 
 use std::{cell::Cell, pin::pin};
 
-use super::{pool::Worker, shedding::InFlight};
+use catena_middleware::long_requests::Kept;
+
+use super::{limits::Places, pool::Worker, shedding::InFlight};
 
 tokio::task_local! {
     /// The admission of the current request. `None` after it was released.
@@ -17,6 +19,8 @@ pub(crate) struct Admission {
     pub(super) in_flight: Option<InFlight>,
     /// The admissions by the policies of other spellings of the request.
     pub(super) further: Vec<Self>,
+    /// The places among the open responses, which outlast the other resources.
+    pub(super) places: Option<Places>,
 }
 
 impl Admission {
@@ -52,9 +56,11 @@ impl Admission {
     }
 
     /// Releases the resources of the current request. Handlers call this before they wait or
-    /// stream, so that other requests can run in the meantime.
-    pub(crate) fn release_current() {
+    /// stream, so that other requests can run in the meantime. Returns what the request must
+    /// keep until it ends.
+    pub(crate) fn release_current() -> Option<Kept> {
         // Programs without policies have no admissions.
-        let _released = CURRENT.try_with(Cell::take);
+        let admission = CURRENT.try_with(Cell::take).ok()??;
+        Some(admission.places?)
     }
 }

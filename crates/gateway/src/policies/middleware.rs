@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     Admission, PolicyTable,
-    limits::{Exchange, Quota, RedisLimiter, SharedLimits},
+    limits::{Exchange, Places, Quota, RedisLimiter, SharedLimits},
     metrics::PolicyMetrics,
     policy::{Policy, RateLimited},
     settings::{PathPolicy, PolicySettings},
@@ -210,9 +210,19 @@ impl RequestPolicies<'_> {
         self.own.permits_jobs() && self.further.is_empty()
     }
 
-    /// Waits until the request may run.
-    pub(crate) async fn admit(&self) -> Result<Admission> {
+    /// Counts the response as open. `None` if no policy limits the open responses.
+    pub(crate) fn take_places(&self, request: &Request<Body>) -> Result<Option<Places>> {
+        let mut places = Vec::new();
+        for policy in self.all() {
+            places.extend(policy.take_places(request)?);
+        }
+        Ok((!places.is_empty()).then(|| Arc::new(places)))
+    }
+
+    /// Waits until the request may run. If it opens a WebSocket, that keeps the `places`.
+    pub(crate) async fn admit(&self, places: Option<Places>) -> Result<Admission> {
         let mut admission = self.own.admit(self.shedder).await?;
+        admission.places = places;
         for policy in &self.further {
             admission.further.push(policy.admit(self.shedder).await?);
         }

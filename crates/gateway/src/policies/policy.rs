@@ -9,7 +9,7 @@ use http::Request;
 
 use super::{
     Admission,
-    limits::{LimitExceeded, Quota, RateLimit, RateLimits, RedisLimiter},
+    limits::{LimitExceeded, OpenLimit, Place, Quota, RateLimit, RateLimits, RedisLimiter},
     metrics::PolicyMetrics,
     pool::{NoWorker, Pool, Worker},
     settings::PathPolicy,
@@ -18,6 +18,13 @@ use super::{
 
 pub(crate) static RATE_LIMITED: Reason =
     Reason::new(429, "RATE_LIMITED", "请求过于频繁", "too many requests");
+
+static TOO_MANY_OPEN: Reason = Reason::new(
+    429,
+    "TOO_MANY_OPEN",
+    "同时进行的请求过多",
+    "too many responses are open at the same time",
+);
 
 static QUEUE_FULL: Reason = Reason::new(
     503,
@@ -41,6 +48,7 @@ pub(crate) struct Policy {
     /// The name in errors and metrics.
     name: String,
     limits: RateLimits,
+    open_limits: Vec<OpenLimit>,
     pool: Option<Arc<Pool>>,
     is_critical: bool,
     permits_jobs: bool,
@@ -70,6 +78,7 @@ impl Policy {
                 .unwrap_or_else(|| Arc::new(RateLimit::new(&name, limit.clone(), metrics)))
         });
 
+        let known_open_limits = previous.map_or(&[][..], |previous| &previous.open_limits);
         let known_pool = previous.and_then(|previous| previous.pool.clone());
         let pool = settings.pool.map(|size| match known_pool {
             Some(pool) => {
@@ -81,6 +90,7 @@ impl Policy {
 
         Self {
             limits: RateLimits::new(limits.collect(), redis),
+            open_limits: OpenLimit::all(settings.open_limits(), known_open_limits),
             pool,
             is_critical: settings.is_critical,
             permits_jobs: settings.permits_jobs,
@@ -125,6 +135,16 @@ impl Policy {
         }
     }
 
+    /// Counts the response to a request as open, in each limit of the policy.
+    pub(crate) fn take_places(&self, request: &Request<Body>) -> Result<Vec<Place>> {
+        let places = self
+            .open_limits
+            .iter()
+            .map(|limit| limit.take_place(request));
+        let places: Option<Vec<Place>> = places.collect();
+        places.ok_or_else(|| self.refuse(&TOO_MANY_OPEN, RETRY_AFTER))
+    }
+
     /// Waits until the request may run.
     pub(crate) async fn admit(&self, shedder: &Arc<LoadShedder>) -> Result<Admission> {
         let admission = self.wait_for_admission(shedder).await;
@@ -153,6 +173,7 @@ impl Policy {
             _worker: worker,
             in_flight: shedder.begin(self.is_critical),
             further: Vec::new(),
+            places: None,
         })
     }
 

@@ -28,6 +28,7 @@
 //! - [`forwarding`]: the servers of a `url`, prefixes, trailers and origins;
 //! - [`retries`]: which requests an upstream can get twice;
 //! - [`isolation`]: slow clients and failing routes harm no others;
+//! - [`open_responses`]: limits of the responses that are open at the same time;
 //! - [`canary`]: canary releases through the services of a route;
 //! - [`live_routes`]: routes that change while the gateway runs.
 
@@ -46,6 +47,7 @@ mod grpc_web;
 mod holes;
 mod isolation;
 mod live_routes;
+mod open_responses;
 mod own_endpoints;
 mod own_projects;
 mod policies;

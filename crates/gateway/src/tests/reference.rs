@@ -25,7 +25,7 @@ struct Section {
     frame: &'static str,
 }
 
-const SECTIONS: [Section; 10] = [
+const SECTIONS: [Section; 11] = [
     Section {
         title: "A route",
         source: ("routing/settings/keys.rs", "Fields"),
@@ -75,6 +75,11 @@ const SECTIONS: [Section; 10] = [
         title: "A rate limit",
         source: ("policies/settings/limit.rs", "Fields"),
         frame: "policies:\n  paths:\n    - path: /**\n      limits:\n        - …",
+    },
+    Section {
+        title: "An entry of `open-responses`",
+        source: ("policies/settings/open_limit.rs", "OpenLimitSettings"),
+        frame: "policies:\n  paths:\n    - path: /**\n      open-responses:\n        - …",
     },
 ];
 

@@ -8,11 +8,10 @@ use axum::{
 };
 use catena_middleware::{
     error::{Error, Result, reasons},
-    long_requests::UNBUFFERED,
+    long_requests::{Permit, UNBUFFERED},
 };
 use futures_util::{StreamExt, stream};
 use http::header;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use super::ResponseFormat;
@@ -26,7 +25,7 @@ pub(crate) async fn respond(
     mut call: Call,
     format: ResponseFormat,
     closing: CancellationToken,
-    permit: OwnedSemaphorePermit,
+    permit: Permit,
 ) -> Result<Response> {
     let first = closing.run_until_cancelled(call.message()).await;
     let first = match first.ok_or_else(stopped)? {

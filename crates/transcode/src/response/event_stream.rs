@@ -14,11 +14,11 @@ use catena_middleware::{
     RequestContext,
     admit::body,
     error::Result,
-    long_requests::{KEEP_ALIVE, UNBUFFERED},
+    long_requests::{KEEP_ALIVE, Permit, UNBUFFERED},
 };
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, header};
-use tokio::{sync::OwnedSemaphorePermit, time::timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -47,7 +47,7 @@ pub(crate) async fn respond(
     format: ResponseFormat,
     as_events: bool,
     closing: CancellationToken,
-    permit: OwnedSemaphorePermit,
+    permit: Permit,
 ) -> Result<Response<Body>> {
     let first = match timeout(FIRST_MESSAGE_TIMEOUT, call.message()).await {
         Ok(Err(status)) => return Err(format.call_error(status, call).await),
@@ -115,7 +115,7 @@ struct Writer {
     format: ResponseFormat,
     /// The context of the request, which errors refer to.
     context: Option<Arc<RequestContext>>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 impl Writer {

@@ -27,23 +27,32 @@ impl LimitSettings {
     /// The client that sent a request. If the request has no token or header, its address
     /// identifies the client.
     pub(crate) fn client(&self, request: &Request<Body>) -> ClientKey {
-        let hash = if self.is_shared {
-            shared_hash
+        if self.is_shared {
+            self.by.client(request, shared_hash)
         } else {
-            local_hash
-        };
+            self.by.local_client(request)
+        }
+    }
+}
 
-        match &self.by {
-            LimitBy::Address => by_address(request, hash),
-            LimitBy::User => match request.extensions().get::<Identity>() {
+impl LimitBy {
+    /// The client that sent a request, for a limit of this gateway alone.
+    pub(super) fn local_client(&self, request: &Request<Body>) -> ClientKey {
+        self.client(request, local_hash)
+    }
+
+    fn client(&self, request: &Request<Body>, hash: Hash) -> ClientKey {
+        match self {
+            Self::Address => by_address(request, hash),
+            Self::User => match request.extensions().get::<Identity>() {
                 Some(user) => hash(&[b"user", user.issuer().as_bytes(), user.subject().as_bytes()]),
                 None => by_address(request, hash),
             },
-            LimitBy::Header(name) => match request.headers().get(name) {
+            Self::Header(name) => match request.headers().get(name) {
                 Some(value) => hash(&[b"header", &without_ports(value.as_bytes())]),
                 None => by_address(request, hash),
             },
-            LimitBy::Route => hash(&[b"route"]),
+            Self::Route => hash(&[b"route"]),
         }
     }
 }

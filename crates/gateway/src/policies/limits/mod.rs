@@ -1,12 +1,14 @@
-//! Rate limits.
+//! Rate limits, and limits of open responses.
 //!
 //! - `limit.rs`: one limit, and the `RateLimit` headers;
 //! - `shared/`: limits that all gateways share;
 //! - `redis_limiter.rs`: counts the requests for shared limits in Redis, if the gateways use it;
+//! - `open_responses.rs`: limits of the responses that are open at the same time;
 //! - `client.rs`: which requests are counted together.
 
 mod client;
 mod limit;
+mod open_responses;
 mod redis_limiter;
 mod shared;
 
@@ -22,6 +24,7 @@ use super::settings::{LimitBy, LimitSettings};
 use client::ClientKey;
 use limit::CountedRequest;
 pub(crate) use limit::{Quota, RateLimit};
+pub(crate) use open_responses::{OpenLimit, Place, Places, hold_during};
 pub(crate) use redis_limiter::RedisLimiter;
 pub(crate) use shared::{Exchange, SharedLimit, SharedLimits};
 

@@ -66,6 +66,17 @@ pub(crate) enum LimitBy {
     Route,
 }
 
+impl fmt::Display for LimitBy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Address => "address",
+            Self::User => "user",
+            Self::Header(name) => name.as_str(),
+            Self::Route => "route",
+        })
+    }
+}
+
 impl LimitSettings {
     /// Whether requests that keep to this limit keep to the rate of the other one too.
     pub(super) fn implies(&self, other: &Self) -> bool {
@@ -237,13 +248,7 @@ impl<'de> Visitor<'de> for LimitVisitor {
 /// The name for metrics: `100/s by address`.
 impl fmt::Display for LimitSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rate = self.rate;
-        match &self.by {
-            LimitBy::Address => write!(f, "{rate} by address"),
-            LimitBy::User => write!(f, "{rate} by user"),
-            LimitBy::Header(name) => write!(f, "{rate} by {name}"),
-            LimitBy::Route => write!(f, "{rate} by route"),
-        }?;
+        write!(f, "{} by {}", self.rate, self.by)?;
         match self.scopes.is_empty() {
             true => Ok(()),
             false => write!(f, " for {}", self.scopes.join(" or ")),

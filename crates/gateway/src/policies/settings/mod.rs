@@ -1,12 +1,14 @@
 //! [`PolicySettings`]: the table `gateway.policies` of configuration documents.
 
 mod limit;
+mod open_limit;
 mod path;
 
 use catena_middleware::path::{CheckedRules, holes::ListedRule, repeated_hosts};
 use serde::{Deserialize, Deserializer};
 
 pub(crate) use limit::{LimitBy, LimitSettings};
+pub(crate) use open_limit::OpenLimitSettings;
 pub(crate) use path::{PathPolicy, PoolSettings};
 
 use catena_util::de::invalid;

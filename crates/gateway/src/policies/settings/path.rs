@@ -13,7 +13,7 @@ use catena_util::de::{invalid, value};
 use http::Method;
 use serde::{Deserialize, Deserializer};
 
-use super::LimitSettings;
+use super::{LimitSettings, OpenLimitSettings};
 use crate::{
     endpoints::RESERVED_PATHS,
     invalid::{method_names, table},
@@ -41,6 +41,8 @@ pub(crate) struct PathPolicy {
     /// The methods to which the policy applies. If empty, it applies to all methods.
     pub(crate) methods: Vec<Method>,
     pub(crate) limits: Vec<LimitSettings>,
+    /// `None` if the settings lack the key `open-responses`.
+    pub(crate) open_responses: Option<Vec<OpenLimitSettings>>,
     /// The pool that serves the requests, if there is one.
     pub(crate) pool: Option<PoolSettings>,
     /// Whether the requests are refused last while the CPU is overloaded.
@@ -99,6 +101,14 @@ struct Fields {
     ///
     /// Example: `{ path: /**, limits: [100/s, 5000/h] }`
     limits: Option<Vec<LimitSettings>>,
+    /// The limits of responses that are open at the same time, each as a table with the keys below. An
+    /// empty list says that those of a wider policy are meant to end here.
+    ///
+    /// Default: none
+    ///
+    /// Example: `{ path: /v1/completions, open-responses: [{ max: 2, by: user }] }`
+    #[serde(rename = "open-responses")]
+    open_responses: Option<Vec<OpenLimitSettings>>,
     /// How many requests of a pool run at the same time.
     ///
     /// Default: two for each CPU
@@ -190,7 +200,8 @@ impl<'de> Deserialize<'de> for PathPolicy {
 
         let names_limits = fields.limits.is_some();
         let limits = fields.limits.unwrap_or_default();
-        let refuses_requests = pool.is_some() || !limits.is_empty();
+        let has_open_limits = fields.open_responses.iter().flatten().next().is_some();
+        let refuses_requests = pool.is_some() || !limits.is_empty() || has_open_limits;
         if refuses_requests && RESERVED_PATHS.contains(&pattern.as_str()) {
             check.warn("path", "this path is always served: remove its policy");
         }
@@ -201,6 +212,7 @@ impl<'de> Deserialize<'de> for PathPolicy {
             hosts: fields.hosts,
             methods,
             limits,
+            open_responses: fields.open_responses,
             pool,
             is_critical: fields.critical,
             permits_jobs: fields.respond_async,
@@ -235,7 +247,7 @@ impl ListedRule for PathPolicy {
     }
 
     fn role(&self) -> Role {
-        if self.limits.is_empty() {
+        if self.limits.is_empty() && self.open_limits().is_empty() {
             Role::Opens
         } else {
             Role::Restricts
@@ -243,20 +255,30 @@ impl ListedRule for PathPolicy {
     }
 
     fn differs_from(&self, other: &Self) -> bool {
-        (&self.limits, self.pool) != (&other.limits, other.pool)
+        self.limits != other.limits
+            || self.open_limits() != other.open_limits()
+            || self.pool != other.pool
     }
 
     fn is_stricter_than(&self, other: Option<&Self>) -> bool {
-        let others = other.map_or(&[][..], |other| &other.limits);
+        let others = other.map_or(&[][..], Self::open_limits);
         let is_kept = |own| others.iter().any(|other| other.implies(own));
-        !self.limits.iter().all(is_kept)
+        self.has_lower_rate_than(other) || !self.open_limits().iter().all(is_kept)
     }
 
     fn inside(&self, other: &Self) -> Inside {
         let ends_limits = other.names_limits && other.limits.is_empty();
         // A policy without any setting can only be an exception.
-        let has_other_purpose = other.pool.is_some() || other.is_critical || other.permits_jobs;
-        if ends_limits || !self.is_stricter_than(Some(other)) {
+        let has_other_purpose = other.pool.is_some()
+            || other.is_critical
+            || other.permits_jobs
+            || other.open_responses.is_some();
+        let ends_open_limits = !self.open_limits().is_empty() && other.open_responses.is_none();
+        if ends_open_limits && (has_other_purpose || other.names_limits) {
+            Inside::Lost(
+                "repeat its `open-responses` here, or write `open-responses: []` if that is intended",
+            )
+        } else if ends_limits || !(ends_open_limits || self.has_lower_rate_than(Some(other))) {
             Inside::Intended
         } else if self.limits_everyone() && !other.limits.is_empty() && !other.limits_everyone() {
             Inside::Lost("add a limit without `scopes` here, for all other clients")
@@ -285,12 +307,24 @@ impl PathPolicy {
             hosts: HostPatterns::default(),
             methods: Vec::new(),
             limits: Vec::new(),
+            open_responses: None,
             pool: None,
             is_critical: false,
             permits_jobs: false,
             names_limits: false,
             check: RuleCheck::default(),
         }
+    }
+
+    /// The entries of `open-responses`.
+    pub(crate) fn open_limits(&self) -> &[OpenLimitSettings] {
+        self.open_responses.as_deref().unwrap_or_default()
+    }
+
+    fn has_lower_rate_than(&self, other: Option<&Self>) -> bool {
+        let others = other.map_or(&[][..], |other| &other.limits);
+        let is_kept = |own| others.iter().any(|other| other.implies(own));
+        !self.limits.iter().all(is_kept)
     }
 
     fn limits_everyone(&self) -> bool {

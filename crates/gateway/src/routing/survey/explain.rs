@@ -371,6 +371,22 @@ impl Survey {
                 explanation.add("rate limits", text);
                 explanation.cannot_know("how much of the rate limits is used");
             }
+
+            let open_limits: Vec<_> = policy
+                .open_limits()
+                .iter()
+                .map(ToString::to_string)
+                .collect();
+            if !open_limits.is_empty() {
+                let text = format!(
+                    "{} for {} limits the open responses to {}",
+                    policy.name(),
+                    policy.label(),
+                    open_limits.join(" and ")
+                );
+                explanation.add("overload", text);
+                explanation.cannot_know("how many responses are open");
+            }
         }
         Ok(conditions)
     }
