@@ -1,6 +1,6 @@
 # Build it from the root of the repository: docker build -f cluster/Dockerfile -t catena .
 # Both images must be of the same Debian release, so that the binary finds its C library and OpenSSL.
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends g++ make pkg-config libssl-dev zlib1g-dev
 WORKDIR /src
 COPY . .

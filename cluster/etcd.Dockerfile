@@ -1,6 +1,6 @@
 # The store alone, in place of etcd's own image or Bitnami's.
 # Build it from the root of the repository: docker build -f cluster/etcd.Dockerfile -t catena-etcd .
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --package catena-store-cli

@@ -13,7 +13,7 @@ use crate::root;
 const FOR_TESTS: [&str; 3] = ["framework", "server", "util"];
 
 /// Further crates that only the tests of one crate may use.
-const FOR_TESTS_OF: [(&str, &str); 1] = [("gateway", "services")];
+const FOR_TESTS_OF: [(&str, &str); 2] = [("gateway", "services"), ("registry", "tls")];
 
 /// Crates that may depend on every other crate.
 const UNRESTRICTED: [&str; 6] = [

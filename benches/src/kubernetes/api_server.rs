@@ -11,10 +11,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::{net::TcpStream, task::JoinSet};
-use tokio_rustls::{
-    TlsConnector,
-    rustls::{ClientConfig, crypto::ring},
-};
+use tokio_rustls::{TlsConnector, rustls::ClientConfig};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const TOKEN: &str = "benchmark";
@@ -89,7 +86,7 @@ pub(super) struct Api(http2::SendRequest<Full<Bytes>>);
 impl Api {
     /// Also returns the task that runs the connection.
     async fn connect(port: u16, certificate: &Path) -> Result<(Self, JoinSet<hyper::Result<()>>)> {
-        let mut tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut tls = ClientConfig::builder_with_provider(Arc::new(catena_tls::ring_provider()))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(catena_tls::read_roots(certificate)?)
             .with_no_client_auth();

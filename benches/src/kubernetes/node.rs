@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use hyper::Method;
-use rand::{Rng, SeedableRng, distr::Alphanumeric, rngs::StdRng};
+use rand::{RngExt, SeedableRng, distr::Alphanumeric, rngs::StdRng};
 use serde_json::{Value, json};
 
 use super::api_server::Api;

@@ -7,7 +7,7 @@ use catena_api::etcd::etcdserverpb::{
     request_op::Request,
 };
 use prost::{Message, encoding};
-use rand::{RngCore, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
 /// Encoded messages of one kind with their gRPC prefixes, stored contiguously.
 #[derive(Clone, Debug, Default)]

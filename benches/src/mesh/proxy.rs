@@ -55,17 +55,17 @@ pub(super) async fn run(
         (ROUTES, routes.collect()),
     ];
 
-    let request = |index: usize| DiscoveryRequest {
-        type_url: types[index].0.to_owned(),
-        resource_names: types[index].1.clone(),
-        ..DiscoveryRequest::default()
+    let request = |index: usize| {
+        let mut request = DiscoveryRequest::default();
+        request.type_url = types[index].0.to_owned();
+        request.resource_names = types[index].1.clone();
+        request
     };
 
     let (requests, stream) = mpsc::channel(types.len());
-    let node = Some(node(&calls));
-    requests
-        .send(DiscoveryRequest { node, ..request(0) })
-        .await?;
+    let mut first = request(0);
+    first.node = Some(node(&calls));
+    requests.send(first).await?;
 
     let mut client = AggregatedDiscoveryServiceClient::new(channel);
     let responses = client.stream_aggregated_resources(ReceiverStream::new(stream));
@@ -81,11 +81,9 @@ pub(super) async fn run(
             arrivals.send((types[index].0, Instant::now())).await?;
         }
 
-        let acknowledgement = DiscoveryRequest {
-            version_info: response.version_info,
-            response_nonce: response.nonce,
-            ..request(index)
-        };
+        let mut acknowledgement = request(index);
+        acknowledgement.version_info = response.version_info;
+        acknowledgement.response_nonce = response.nonce;
         requests.send(acknowledgement).await?;
         if before.is_empty() && index + 1 < types.len() {
             requests.send(request(index + 1)).await?;
@@ -95,22 +93,25 @@ pub(super) async fn run(
 }
 
 fn node(calls: &[String]) -> Node {
-    let field = |name: &str, kind| (name.to_owned(), Value { kind: Some(kind) });
     let ports = (20_000..).zip(calls);
-    let fields = ports.map(|(port, name)| field(name, Kind::NumberValue(port.into())));
-    let calls = Struct {
-        fields: fields.collect(),
-    };
-    let fields = [
-        field("listen", Kind::StringValue("127.0.0.1:15000".to_owned())),
-        field("calls", Kind::StructValue(calls)),
-    ];
+    let calls =
+        structure(ports.map(|(port, name)| (name.as_str(), Kind::NumberValue(port.into()))));
 
-    Node {
-        user_agent_name: "envoy".to_owned(),
-        metadata: Some(Struct {
-            fields: fields.into(),
-        }),
-        ..Node::default()
+    let mut node = Node::default();
+    node.user_agent_name = "envoy".to_owned();
+    node.metadata = Some(structure([
+        ("listen", Kind::StringValue("127.0.0.1:15000".to_owned())),
+        ("calls", Kind::StructValue(calls)),
+    ]));
+    node
+}
+
+fn structure<'a>(fields: impl IntoIterator<Item = (&'a str, Kind)>) -> Struct {
+    let mut structure = Struct::default();
+    for (name, kind) in fields {
+        let mut value = Value::default();
+        value.kind = Some(kind);
+        structure.fields.insert(name.to_owned(), value);
     }
+    structure
 }

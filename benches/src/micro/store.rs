@@ -100,7 +100,7 @@ pub(super) fn apply(times: u64, watchers: usize) -> Result<(u64, Duration)> {
     }
 
     let puts = puts(keys);
-    let mut batches = puts.chunks_exact(BATCH).cycle();
+    let mut batches = puts.as_chunks::<BATCH>().0.iter().cycle();
     let (mut done, mut taken) = (0, Duration::ZERO);
     while done < times {
         let batch = batches.next().context("there are puts")?.to_vec();

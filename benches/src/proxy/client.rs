@@ -24,10 +24,7 @@ use tokio::{
     runtime::{self, Runtime},
     time::timeout,
 };
-use tokio_rustls::{
-    TlsConnector,
-    rustls::{ClientConfig, crypto::ring},
-};
+use tokio_rustls::{TlsConnector, rustls::ClientConfig};
 
 use super::{Case, case::GRPC_BODY};
 
@@ -62,7 +59,7 @@ impl Target {
         authorization: Option<String>,
         certificate: &Path,
     ) -> Result<Self> {
-        let mut tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut tls = ClientConfig::builder_with_provider(Arc::new(catena_tls::ring_provider()))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(catena_tls::read_roots(certificate)?)
             .with_no_client_auth();

@@ -69,7 +69,7 @@ mod tests {
         let server = |title: &str, is_minimal| Server {
             title: title.to_owned(),
             is_minimal,
-            goal: Some(0.6).filter(|_| !is_minimal),
+            goal: (!is_minimal).then_some(0.6),
             call: Call::GetUser,
             address: ([127, 0, 0, 1], 1).into(),
             process: Servers::new(Vec::new()),

@@ -102,10 +102,8 @@ impl SendBuffer {
     /// Handles the server's settings. A new initial window also changes the windows of existing
     /// streams.
     pub(super) fn settings(&mut self, payload: &[u8]) {
-        for setting in payload.chunks_exact(6) {
-            let [n1, n0, v3, v2, v1, v0] = *setting else {
-                continue;
-            };
+        let (settings, _incomplete) = payload.as_chunks();
+        for &[n1, n0, v3, v2, v1, v0] in settings {
             if u16::from_be_bytes([n1, n0]) == frame::INITIAL_WINDOW_SIZE {
                 let initial = i64::from(u32::from_be_bytes([v3, v2, v1, v0]));
                 for waiting in &mut self.waiting {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use catena_util::exponential_pause;
-use rand::Rng;
+use rand::RngExt;
 
 /// Exponential backoff with full jitter: each pause is random between zero and an upper limit,
 /// which doubles with each failure.
@@ -28,7 +28,7 @@ impl Backoff {
     }
 
     /// Records a failure and returns the pause before the next attempt.
-    pub fn pause(&mut self, rng: &mut impl Rng) -> Duration {
+    pub fn pause(&mut self, rng: &mut impl RngExt) -> Duration {
         let span = exponential_pause(self.first, self.longest, self.failures.min(16));
         self.failures = self.failures.saturating_add(1);
         rng.random_range(Duration::ZERO..=span)

@@ -7,12 +7,12 @@ use axum::{
     body::Bytes,
     extract::{Path, RawQuery, Request, State},
     middleware::{Next, from_fn},
-    response::{Html, IntoResponse, Redirect, Response},
+    response::{self, IntoResponse, Redirect, Response},
     routing::get,
 };
 use catena_middleware::{Error, Result, observe::Peer};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
-use maud::Markup;
+use maud::Html;
 
 use crate::{
     access, changes,
@@ -180,7 +180,7 @@ async fn write(
             }
             _ => return Err(not_found(&name)),
         }
-        Ok(Markup::default())
+        Ok(Html::default())
     };
 
     let response = fragment(result.await);
@@ -188,12 +188,12 @@ async fn write(
 }
 
 /// A part of a page, which the script inserts.
-fn fragment(result: Result<Markup>) -> Response {
+fn fragment(result: Result<Html>) -> Response {
     let failed = |error: Error| html(error.code(), view::problem(&error));
     result.map_or_else(failed, |markup| html(200, markup))
 }
 
-fn html(status: u16, markup: Markup) -> Response {
+fn html(status: u16, markup: Html) -> Response {
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    (status, Html(markup.into_string())).into_response()
+    (status, response::Html(markup.into_string())).into_response()
 }

@@ -2,6 +2,8 @@
 
 use std::{fmt::Write, time::Duration};
 
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
+
 /// Quotes text or bytes like Go's `%q`: characters that cannot be printed are escaped.
 pub(super) fn quote(bytes: impl AsRef<[u8]>) -> String {
     let mut quoted = String::from("\"");
@@ -33,10 +35,12 @@ fn escape(c: char, quoted: &mut String) {
     };
 }
 
-/// `escape_debug` escapes the same characters as Go. It also escapes a combining character at the
-/// start of a text, so a letter comes first here.
+/// Go prints letters, marks, numbers, punctuation and symbols.
 fn is_printable(c: char) -> bool {
-    format!("a{c}").escape_debug().count() == 2
+    !matches!(
+        c.general_category_group(),
+        GeneralCategoryGroup::Separator | GeneralCategoryGroup::Other
+    )
 }
 
 /// Reads a quoted Go string at the start of `text`. Returns its value and the rest of the text, or

@@ -74,7 +74,7 @@ mod tests {
     use flate2::write::GzDecoder;
     use futures_util::{FutureExt, stream};
     use http_body_util::BodyExt;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     use super::*;
 

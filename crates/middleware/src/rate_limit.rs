@@ -153,7 +153,7 @@ mod tests {
     use std::collections::HashMap;
 
     use governor::clock::FakeRelativeClock;
-    use rand::{Rng, SeedableRng, rngs::SmallRng};
+    use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Decisions in virtual time.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 
 use super::{Decider, Decision, Metric, Policies, Policy, Reason, Record};

@@ -11,7 +11,7 @@ use p521::{
 use ring::digest::{self, SHA256, SHA384, SHA512, digest};
 use tokio_rustls::rustls::{
     Error, SignatureAlgorithm, SignatureScheme,
-    crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms},
+    crypto::{CryptoProvider, WebPkiSupportedAlgorithms},
     pki_types::{
         AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm,
         SubjectPublicKeyInfoDer, alg_id,
@@ -40,7 +40,7 @@ const ADDED: [(SignatureScheme, Algorithm); 5] = [
 
 /// The algorithms of `ring`, and after them those of this module, which are slower.
 pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let usual = crypto::ring::default_provider().signature_verification_algorithms;
+    let usual = crate::ring_provider().signature_verification_algorithms;
     let all = usual.all.iter().copied().chain(ADDED.map(|(_, it)| it));
     let schemes = usual.mapping.iter().copied().chain([(SCHEME, &[][..])]);
     let mapping = schemes.map(|(scheme, known)| {
@@ -58,7 +58,7 @@ pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::ne
 pub(crate) fn provider() -> CryptoProvider {
     CryptoProvider {
         signature_verification_algorithms: *ALGORITHMS,
-        ..crypto::ring::default_provider()
+        ..crate::ring_provider()
     }
 }
 

@@ -7,7 +7,6 @@ use rcgen::{
     Issuer, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SignatureAlgorithm,
 };
 pub use rcgen::{ExtendedKeyUsagePurpose as Usage, KeyPair};
-use tokio_rustls::rustls::crypto::ring;
 
 /// When a certificate is valid. It should begin in the past, for machines whose clocks are behind.
 pub type Validity = Range<SystemTime>;
@@ -98,7 +97,7 @@ fn params(
     params.distinguished_name.push(attribute, name);
     // The default serial number is derived from the key, which a renewal keeps.
     let mut serial = [0; 8];
-    let filled = ring::default_provider().secure_random.fill(&mut serial);
+    let filled = crate::ring_provider().secure_random.fill(&mut serial);
     filled.map_err(|_| Error::RingUnspecified)?;
     params.serial_number = Some(u64::from_be_bytes(serial).into());
     let date = |time: SystemTime| {

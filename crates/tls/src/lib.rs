@@ -24,6 +24,7 @@ pub mod issue;
 #[doc(hidden)]
 pub mod jws;
 mod pem;
+mod provider;
 mod reloader;
 mod server_names;
 mod summary;
@@ -42,6 +43,7 @@ pub use error::{FileError, Unusable};
 pub use handshake::handshake_failure;
 pub use identity::{parse_identity, read_identity};
 pub use pem::{read_certificates, read_key};
+pub use provider::ring_provider;
 pub use reloader::Reloader;
 pub use trust::{Trust, read_roots, unverified_client_config};
 #[doc(hidden)]

@@ -311,8 +311,6 @@ pub fn close_frame(code: u16, reason: &str) -> CloseFrame {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use axum::{Router, routing::get};
     use futures_util::sink;
     use tokio::{

@@ -6,7 +6,7 @@ use catena_tls::Trust;
 use http::{Uri, uri::Scheme};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::ring};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::{Error, WebOptions};
 
@@ -38,7 +38,7 @@ fn tls_config(url: &Uri, options: &WebOptions) -> Result<ClientConfig, Error> {
         Some(trust) => trust.client_config(),
         None if url.scheme() == Some(&Scheme::HTTPS) => Trust::system()?.client_config(),
         // Plain HTTP must also work on a system without CA certificates.
-        None => ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        None => ClientConfig::builder_with_provider(Arc::new(catena_tls::ring_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports both versions of TLS")
             .with_root_certificates(RootCertStore::empty()),

@@ -8,6 +8,9 @@
   <groupId>example</groupId>
   <artifactId>shop</artifactId>
   <version>1</version>
+  <properties>
+    <java.version>25</java.version>
+  </properties>
   <dependencyManagement>
     <dependencies>
       <dependency>

@@ -46,7 +46,7 @@ pub fn maven_project(
                     .iter()
                     .filter(|it| it.extension().is_some_and(|it| it == "java")),
             );
-            run_install_command(javac, "java 17")
+            run_install_command(javac, "java 25")
         })
     };
 

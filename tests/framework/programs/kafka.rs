@@ -145,7 +145,7 @@ fn java() -> Result<Tool, MissingProgram> {
                 .arg(&pom)
                 .args(["dependency:copy-dependencies", "-DincludeScope=runtime"])
                 .arg(format!("-DoutputDirectory={}/lib", dir.display()));
-            run_install_command(mvn, "java 17 and mvn")
+            run_install_command(mvn, "java 25 and mvn")
         })
     };
 

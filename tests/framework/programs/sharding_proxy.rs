@@ -131,7 +131,7 @@ fn install() -> Result<PathBuf> {
             .arg("org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies")
             .arg("-DincludeScope=runtime")
             .arg(format!("-DoutputDirectory={}", dir.display()));
-        run_install_command(mvn, "java 17 and mvn")
+        run_install_command(mvn, "java 25 and mvn")
     });
     Ok(installed.map_err(|error| MissingProgram::new("ShardingSphere-Proxy", error))?)
 }

@@ -7,7 +7,7 @@ Each service runs behind `catena register`, and no OTEL_* variable is set by han
 default settings, except for buckets of 1 s. agents/faults.txt is a list, and explains the format.
 
 Each fault gets fresh processes in their own network namespace, and takes about 3 minutes at a
-quarter of a core. It needs Linux, root, `unshare`, `ip`, Go, Java 17 and Maven. The table goes to
+quarter of a core. It needs Linux, root, `unshare`, `ip`, Go, Java 25 and Maven. The table goes to
 stdout, and the incidents and the topology to stderr. The exit status is 1 unless 95 % of the faults
 raise an alert, 90 % name the right cause first, and none opens several incidents. An overloaded
 machine raises true alerts before the fault.

@@ -1,6 +1,6 @@
 module catena/tests/peers/go-zero
 
-go 1.26
+go 1.27
 
 require (
 	github.com/zeromicro/go-zero v1.10.3

@@ -1,6 +1,6 @@
 module catena/tests/peers/grpc-gateway
 
-go 1.26
+go 1.27
 
 tool (
 	github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-grpc-gateway

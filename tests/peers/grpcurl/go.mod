@@ -1,6 +1,6 @@
 module catena/tests/peers/grpcurl
 
-go 1.26
+go 1.27
 
 tool github.com/fullstorydev/grpcurl/cmd/grpcurl
 

@@ -1,6 +1,6 @@
 module catena/tests/peers/registry
 
-go 1.26
+go 1.27
 
 require (
 	github.com/go-kratos/kratos/v2 v2.8.3

@@ -9,7 +9,7 @@ use catena_api::{
 };
 use catena_middleware::Error;
 use catena_registry::Scheme;
-use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
 use crate::fixture::{

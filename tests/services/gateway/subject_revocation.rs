@@ -15,7 +15,7 @@ use catena_app::auth::{
 use catena_client::{Remote, request};
 use framework::{Cluster, Setup, Target, wait_until};
 use futures_util::FutureExt;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use ring::hmac;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};

@@ -11,7 +11,6 @@ use tokio_rustls::{
     client::TlsStream,
     rustls::{
         ClientConfig, RootCertStore,
-        crypto::ring,
         pki_types::{PrivateKeyDer, ServerName},
     },
 };
@@ -85,7 +84,7 @@ fn client_config(trusted: &[&Identity], own: Option<&Identity>) -> ClientConfig 
         roots.add(server.cert.der().clone()).unwrap();
     }
 
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(catena_tls::ring_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots);

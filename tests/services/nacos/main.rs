@@ -1,6 +1,6 @@
 //! The real clients of Nacos 2 and 3 on `catena up --nacos`, and a comparison with Nacos itself.
 //!
-//! The programs are installed into `target/peers`. That needs Java 17 with Maven, Go, Node, and python3 with
+//! The programs are installed into `target/peers`. That needs Java 25 with Maven, Go, Node, and python3 with
 //! pip. Each case then runs in a network namespace of its own, with the usual ports.
 
 mod clients;

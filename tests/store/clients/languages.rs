@@ -5,7 +5,7 @@
 //! | Go | clientv3 3.7.1 | go |
 //! | Python | aetcd 1.0.0; for TLS, which aetcd lacks, etcd-sdk-python 0.0.7 | python3 with venv and pip |
 //! | JavaScript | etcd3 1.1.2 | node, npm |
-//! | Java | jetcd 0.8.6 | java 17, mvn |
+//! | Java | jetcd 0.8.6 | java 25, mvn |
 //! | Rust | etcd-client 0.21.1 | cargo; python3 for protoc, which PyPI's grpcio-tools carries |
 
 use std::{
@@ -118,7 +118,7 @@ fn java() -> io::Result<Program> {
             .arg(&pom)
             .arg("dependency:copy-dependencies")
             .arg(format!("-DoutputDirectory={}", dir.display()));
-        programs::run_install_command(mvn, "java 17 and mvn")
+        programs::run_install_command(mvn, "java 25 and mvn")
     })?;
     let classes = dir.join("*");
     Ok(program(

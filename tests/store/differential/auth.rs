@@ -5,7 +5,7 @@
 use anyhow::{Result, ensure};
 use catena_api::etcd::{authpb::Permission, etcdserverpb as pb};
 use framework::{Client, Cluster, Security, Setup, Target, message, message::Op};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tonic::{Request, Status};
 
 const USERS: [&str; 4] = ["root", "alice", "bob", "carol"];

@@ -10,7 +10,7 @@ use catena_api::etcd::etcdserverpb::{
     TxnRequest, WatchCreateRequest, compare::TargetUnion,
 };
 use framework::message::Op;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use crate::operation::{Operation, near_compacted, near_current};
 

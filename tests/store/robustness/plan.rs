@@ -1,7 +1,7 @@
 //! The plans of CI, and random plans for selected runs.
 
 use framework::Target;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use crate::{
     arguments::Arguments,

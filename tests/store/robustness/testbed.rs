@@ -13,7 +13,7 @@ use framework::{
     programs::{Release, previous_store},
     wait_until,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::time::sleep;
 

@@ -8,7 +8,7 @@ use framework::{
     prefix_end,
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
-use rand::{RngCore, SeedableRng, rngs::StdRng};
+use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use super::client::Client;
 

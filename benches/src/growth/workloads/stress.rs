@@ -10,7 +10,7 @@ use futures_util::{StreamExt, future::join_all, stream};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    plan::{EVENT_TIME, Event, MEMBERS, Stress},
+    plan::{EVENT_TIME, Event, Stress},
     state::State,
 };
 
@@ -71,8 +71,8 @@ async fn put_on_slow_disks(state: &State, cluster: &Cluster, sync: Duration) -> 
     let dir = tempfile::tempdir()?;
     let delay = format!("delay_exit={}", sync.as_micros());
     let mut injections = Vec::new();
-    for index in 0..MEMBERS {
-        let pid = cluster.members[index].pid().context("a member has ended")?;
+    for member in &cluster.members {
+        let pid = member.pid().context("a member has ended")?;
         injections
             .push(SyscallInjection::attach(dir.path(), pid, "fsync,fdatasync", &delay).await?);
     }

@@ -13,7 +13,7 @@ use catena_client::{
     pb::{DeleteRangeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, TxnRequest},
     request::{self, Operation},
 };
-use rand::RngCore;
+use rand::Rng;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 

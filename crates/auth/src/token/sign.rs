@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use catena_middleware::{Error, Result};
-use rand::RngCore;
+use rand::Rng;
 use serde_json::{Value, json};
 
 use super::claims::{ACCOUNT_GENERATION, ISSUED_MS, OAUTH_SCOPE_CLAIMS, SUBJECT_GENERATION};

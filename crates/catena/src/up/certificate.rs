@@ -16,7 +16,6 @@ use catena_tls::{
 };
 use tokio_rustls::rustls::{
     client::{WebPkiServerVerifier, danger::ServerCertVerifier},
-    crypto::ring,
     pki_types::{ServerName, UnixTime},
 };
 
@@ -82,7 +81,7 @@ impl DevelopmentCertificate {
     fn verify(&self, time: SystemTime) -> Result<()> {
         let roots = Arc::new(read_roots(&self.ca())?);
         let certificates = read_certificates(&self.certificate())?;
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(catena_tls::ring_provider());
         let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
         let time = UnixTime::since_unix_epoch(time.duration_since(SystemTime::UNIX_EPOCH)?);
         let name = ServerName::try_from(NAMES[0])?;

@@ -6,7 +6,7 @@ use catena_config::{
     center::{PUBLISHED_BYTES_MAX, VerifiedAuthor},
 };
 use catena_middleware::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Plan, changed};
 use crate::{
@@ -129,7 +129,7 @@ async fn plan_step<'a>(
 }
 
 /// What a deletion removes for good.
-fn losses(current: &Current) -> Markup {
+fn losses(current: &Current) -> Html {
     html! {
         @if current.document.as_ref().is_some_and(|it| it.meta.version == 0) {
             (notice(t("Another program wrote this version. It is not in the history, and cannot be restored.", "此版本由其他程序写入，不在历史中，无法恢复。")))

@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use catena_app::audit::note_change;
 use catena_middleware::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Outcome, Plan, changed, document, instance, key, request, route, share, silence};
 use crate::{
@@ -23,7 +23,7 @@ pub(crate) async fn handle(
     user: &User,
     mut params: Params,
     applies: bool,
-) -> Result<Markup> {
+) -> Result<Html> {
     let (action, seen) = (params.text("action"), params.take("seen"));
     if action == "request" && request::only_reads(&params) {
         let outcome = request::plan(console, user, &params)?.run.await?;
@@ -98,7 +98,7 @@ async fn plan<'a>(
     }
 }
 
-fn preview(title: &str, plan: &Plan<'_>, fingerprint: &str) -> Markup {
+fn preview(title: &str, plan: &Plan<'_>, fingerprint: &str) -> Html {
     html! {
         h2 { (title) " " code { (plan.object) } }
         (plan.preview)

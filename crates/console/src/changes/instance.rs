@@ -10,7 +10,7 @@ use catena_registry::{
     discover::OtherKey,
     layout::{StoredOverride, override_key},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Plan, changed};
 use crate::{
@@ -152,7 +152,7 @@ fn next_override(
 }
 
 /// Names the keys whose readers will not see the override.
-fn unreached_callers(other_keys: &[OtherKey], change: Override) -> Markup {
+fn unreached_callers(other_keys: &[OtherKey], change: Override) -> Html {
     html! {
         @for other in other_keys {
             @if change.stops_calls() {
@@ -173,7 +173,7 @@ fn unreached_callers(other_keys: &[OtherKey], change: Override) -> Markup {
     }
 }
 
-fn preview(instance: &Instance, change: Override, action: &str, others: usize) -> Markup {
+fn preview(instance: &Instance, change: Override, action: &str, others: usize) -> Html {
     let mut after = instance.clone();
     change.apply(&mut after);
     html! {

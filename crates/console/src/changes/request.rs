@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use catena_middleware::{Result, web_client::PartialBody};
 use http::{HeaderName, HeaderValue, Request, Response, header, uri::PathAndQuery};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::{Outcome, Plan};
@@ -131,7 +131,7 @@ fn parse_header(line: &str) -> Result<(HeaderName, HeaderValue)> {
 }
 
 /// The gateway sees the console's address, which a route may admit. So a response counts as a value.
-fn show(response: &Response<PartialBody>, user: &User, took: Duration, trace: &str) -> Markup {
+fn show(response: &Response<PartialBody>, user: &User, took: Duration, trace: &str) -> Html {
     let (status, body) = (response.status(), response.body());
     let text = match serde_json::from_slice::<Value>(&body.bytes) {
         Ok(json) => format!("{json:#}"),

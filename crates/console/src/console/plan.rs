@@ -2,7 +2,7 @@
 
 use catena_middleware::{Error, Result};
 use futures_util::future::BoxFuture;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{errors::failure, language::t, view::notice};
 
@@ -11,7 +11,7 @@ pub struct Plan<'a> {
     /// What is changed, for the preview and the log.
     pub object: String,
     /// What the user confirms.
-    pub preview: Markup,
+    pub preview: Html,
     /// A text that changes whenever the object does. It must not depend on a secret.
     pub state: String,
     /// Makes the change.
@@ -30,7 +30,7 @@ pub struct Outcome {
     /// For the log.
     pub summary: String,
     /// What the page shows instead of the summary.
-    pub details: Option<Markup>,
+    pub details: Option<Html>,
 }
 
 impl From<String> for Outcome {

@@ -7,7 +7,7 @@ use catena_app::{
     module::{Module, Parts},
 };
 use catena_middleware::Result;
-use maud::Markup;
+use maud::Html;
 
 use super::{Console, Plan};
 use crate::{
@@ -61,7 +61,7 @@ pub trait Section: Send + Sync {
     }
 
     /// A card with its results for a text in the search box.
-    async fn search(&self, _console: &Console, _text: &str) -> Option<Markup> {
+    async fn search(&self, _console: &Console, _text: &str) -> Option<Html> {
         None
     }
 

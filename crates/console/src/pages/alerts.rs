@@ -5,7 +5,7 @@ use catena_collector::alerts::{
     Silence,
 };
 use catena_middleware::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::Console,
@@ -66,7 +66,7 @@ pub(super) async fn page(console: &Console, user: &User) -> Result<Page> {
 }
 
 /// One line for an open incident: its most serious alert, and its likely cause.
-pub(super) fn banner(incident: &Incident) -> Markup {
+pub(super) fn banner(incident: &Incident) -> Html {
     let firing = Vec::from_iter(incident.alerts.iter().filter(|it| it.resolved_ms.is_none()));
     let is_of_store = |alert: &Alert| matches!(alert.kind, AlertKind::Quorum | AlertKind::Member);
     let worst = firing
@@ -98,7 +98,7 @@ fn page_of(cause: &Cause) -> Option<String> {
     }
 }
 
-fn incident(incident: &Incident, user: &User) -> Markup {
+fn incident(incident: &Incident, user: &User) -> Html {
     html! {
         section.card id={ "incident-" (incident.id) } {
             div.row {
@@ -135,11 +135,11 @@ fn time_around(alert: &Alert) -> [String; 2] {
     ]
 }
 
-fn chart_link(alert: &Alert) -> Markup {
+fn chart_link(alert: &Alert) -> Html {
     let route = match alert.kind {
         AlertKind::Errors | AlertKind::Latency | AlertKind::LatencyForecast => &*alert.route,
         AlertKind::Service | AlertKind::Lag | AlertKind::Outbox => "",
-        _ => return Markup::default(),
+        _ => return Html::default(),
     };
 
     let [since, until] = time_around(alert);
@@ -156,11 +156,11 @@ fn chart_link(alert: &Alert) -> Markup {
     html! { " · " a href=(chart) { (t("Chart", "图表")) } }
 }
 
-fn traces_link(alert: &Alert) -> Markup {
+fn traces_link(alert: &Alert) -> Html {
     let order = match alert.kind {
         AlertKind::Errors => ("status", "error"),
         AlertKind::Latency | AlertKind::LatencyForecast => ("sort", "slowest"),
-        _ => return Markup::default(),
+        _ => return Html::default(),
     };
 
     let [since, until] = time_around(alert);
@@ -182,7 +182,7 @@ fn kind_name(kind: AlertKind) -> &'static str {
     t(english, chinese)
 }
 
-pub(crate) fn severity(severity: Severity) -> Markup {
+pub(crate) fn severity(severity: Severity) -> Html {
     match severity {
         Severity::Warning => badge(Tone::Warning, t("warning", "警告")),
         Severity::Error => badge(Tone::Bad, t("error", "错误")),
@@ -227,7 +227,7 @@ pub(super) fn check_text<'a>(name: &str, text: &'a str, user: &User) -> &'a str 
     }
 }
 
-fn signal(alert: &Alert, user: &User) -> Markup {
+fn signal(alert: &Alert, user: &User) -> Html {
     let name = alert.kind.name();
     html! {
         @match alert.signal {
@@ -245,7 +245,7 @@ fn signal(alert: &Alert, user: &User) -> Markup {
     }
 }
 
-fn sparkline(values: &[f64]) -> Markup {
+fn sparkline(values: &[f64]) -> Html {
     let highest = values.iter().copied().fold(f64::MIN_POSITIVE, f64::max);
     let step = 120.0 / (values.len().max(2) - 1) as f64;
     let points = values.iter().enumerate().map(|(at, value)| {
@@ -258,7 +258,7 @@ fn sparkline(values: &[f64]) -> Markup {
     html! { svg.sparkline width="120" height="32" aria-hidden="true" { polyline points=(String::from_iter(points)) {} } }
 }
 
-fn cause(cause: &Cause) -> Markup {
+fn cause(cause: &Cause) -> Html {
     let kind = match cause.kind {
         CauseKind::Service => t("service", "服务"),
         CauseKind::Instance => t("instance", "实例"),
@@ -281,7 +281,7 @@ fn cause(cause: &Cause) -> Markup {
     }
 }
 
-fn evidence(evidence: &Evidence) -> Markup {
+fn evidence(evidence: &Evidence) -> Html {
     let rise = |title, format: fn(f64) -> String, normal: &f64, recent: &f64| html! { (title) ": " (format(*normal)) " → " (format(*recent)) };
     match evidence {
         Evidence::Latency {
@@ -310,7 +310,7 @@ fn evidence(evidence: &Evidence) -> Markup {
 }
 
 /// The objectives that burn fastest come first.
-fn objectives_table(objectives: &[ObjectiveStatus]) -> Markup {
+fn objectives_table(objectives: &[ObjectiveStatus]) -> Html {
     let mut sorted = Vec::from_iter(objectives);
     sorted.sort_by(|a, b| b.burn_rate_long.total_cmp(&a.burn_rate_long));
 
@@ -338,7 +338,7 @@ fn objectives_table(objectives: &[ObjectiveStatus]) -> Markup {
     )
 }
 
-fn silences_table(silences: &[Silence], user: &User) -> Markup {
+fn silences_table(silences: &[Silence], user: &User) -> Html {
     let rows = html! {
         @for silence in silences {
             tr id={ "silence " (silence.id) } {
@@ -364,7 +364,7 @@ fn silences_table(silences: &[Silence], user: &User) -> Markup {
     )
 }
 
-fn silence_form(user: &User, incident: Option<u64>) -> Markup {
+fn silence_form(user: &User, incident: Option<u64>) -> Html {
     html! {
         @if user.may_change {
             form.row method="post" action="preview" {

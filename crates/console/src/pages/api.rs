@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use catena_middleware::Result;
 use http::{Request, header};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::routes::target;
@@ -121,7 +121,7 @@ fn names(routes: &[Rule<'_>]) -> Vec<String> {
     names
 }
 
-fn route_link(route: &str, chosen: &str) -> Markup {
+fn route_link(route: &str, chosen: &str) -> Html {
     let (method, path) = route.split_once(' ').unwrap_or_default();
     html! { a href=(link_to("api", "route", route)) aria-current=[(route == chosen).then_some("true")] { b { (method) } " " (path) } }
 }

@@ -3,7 +3,7 @@
 use catena_audit::{Outcome, Query, Record, parse_time};
 use catena_middleware::Result;
 use chrono::DateTime;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::Console,
@@ -55,7 +55,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
     Ok(Page::new(title(), content).once())
 }
 
-fn form(query: &Query, params: &Params) -> Markup {
+fn form(query: &Query, params: &Params) -> Html {
     let matches = [
         ("", t("exactly", "精确")),
         ("prefix", t("as a prefix", "前缀")),
@@ -78,7 +78,7 @@ fn form(query: &Query, params: &Params) -> Markup {
     }
 }
 
-fn records(records: &[Record<'_>]) -> Markup {
+fn records(records: &[Record<'_>]) -> Html {
     let titles = [
         t("Time", "时间"),
         t("Who", "操作人"),

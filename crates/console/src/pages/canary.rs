@@ -6,7 +6,7 @@ use catena_collector::topology::{Summary, Topology};
 use catena_config::SHARED;
 use catena_middleware::Result;
 use catena_registry::Instance;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::documents::document_link;
 use crate::{
@@ -22,8 +22,8 @@ use crate::{
     timeouts::part,
     user::User,
     view::{
-        action, action_title, field, figure_cells, figure_titles, hidden, notice, percent, problem,
-        table,
+        action, action_title, field, figure_cells, figure_titles, hidden, is_empty, notice,
+        percent, problem, table,
     },
 };
 
@@ -42,11 +42,11 @@ pub(super) async fn card(
     user: &User,
     service: &str,
     topology: Option<&Topology>,
-) -> Markup {
+) -> Html {
     let content = part(content(console, user, service, topology)).await;
     let content = content.unwrap_or_else(|error| problem(&error));
     html! {
-        @if !content.0.is_empty() {
+        @if !is_empty(&content) {
             section.card #canary { h2 { (t("Versions and canaries", "版本与灰度")) } (content) }
         }
     }
@@ -57,7 +57,7 @@ async fn content(
     user: &User,
     service: &str,
     topology: Option<&Topology>,
-) -> Result<Markup> {
+) -> Result<Html> {
     let mut apps = vec![SHARED, GATEWAY, PROGRAM];
     for edge in topology.iter().flat_map(|it| &it.edges) {
         if edge.to == service {
@@ -80,7 +80,7 @@ async fn content(
         )]),
     };
     if splits.is_empty() && instances.values().all(|it| it.is_empty()) {
-        return Ok(Markup::default());
+        return Ok(Html::default());
     }
 
     let card = Card {
@@ -116,7 +116,7 @@ async fn content(
 
 impl Card<'_> {
     /// The figures of each version, for calls without a split.
-    fn versions(&self) -> Markup {
+    fn versions(&self) -> Html {
         let mut versions = BTreeMap::<&str, Vec<&Instance>>::new();
         for instance in self
             .instances
@@ -145,7 +145,7 @@ impl Card<'_> {
         )
     }
 
-    fn split(&self, split: &Split<'_>) -> Markup {
+    fn split(&self, split: &Split<'_>) -> Html {
         let name = &split.document.name;
         let rows = html! { @for (index, entry) in split.entries.iter().enumerate() { (self.row(split, index, entry)) } };
         let titles = [
@@ -171,7 +171,7 @@ impl Card<'_> {
         }
     }
 
-    fn row(&self, split: &Split<'_>, index: usize, entry: &Entry) -> Markup {
+    fn row(&self, split: &Split<'_>, index: usize, entry: &Entry) -> Html {
         let members = split.members(entry, &self.instances);
         let versions = BTreeSet::from_iter(members.iter().map(|it| &*it.version));
         let only = versions.first().copied().filter(|_| versions.len() == 1);
@@ -224,7 +224,7 @@ impl Card<'_> {
     }
 
     /// The number of some instances, and their figures.
-    fn cells(&self, members: &[&Instance]) -> Markup {
+    fn cells(&self, members: &[&Instance]) -> Html {
         let nodes = self.topology.map_or(&[][..], |it| &it.nodes);
         let summaries = members.iter().filter_map(|instance| {
             let node = nodes.iter().find(|it| it.name == instance.service.as_str());

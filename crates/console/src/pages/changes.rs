@@ -1,7 +1,7 @@
 //! The log of changes.
 
 use catena_middleware::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     change_log::{self, Entry},
@@ -22,7 +22,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
     Ok(Page::new(t("Changes", "变更记录"), content))
 }
 
-pub(super) fn entries_table(console: &Console, entries: &[Entry]) -> Markup {
+pub(super) fn entries_table(console: &Console, entries: &[Entry]) -> Html {
     let titles = [
         t("Time", "时间"),
         t("Author", "操作人"),

@@ -11,7 +11,7 @@ use catena_collector::{
 use catena_config::{DocumentName, Meta, SHARED, center::HistoryEntry};
 use catena_middleware::Result;
 use catena_util::{now_ms, task::try_join_all};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{documents, services};
 use crate::{
@@ -167,7 +167,7 @@ fn publication(name: &DocumentName, entry: &HistoryEntry) -> Mark {
     }
 }
 
-fn form(params: &Params, selection: &Selection, chart: &Chart) -> Markup {
+fn form(params: &Params, selection: &Selection, chart: &Chart) -> Html {
     let (mut since, until) = (params.text("since"), params.text("until"));
     if since.is_empty() && until.is_empty() {
         since += "1h";
@@ -203,7 +203,7 @@ fn choice<'a>(
     name: &str,
     chosen: &'a str,
     known: impl Iterator<Item = &'a String>,
-) -> Markup {
+) -> Html {
     let mut options = vec![("", t("all", "全部"))];
     options.extend(known.filter(|it| !it.is_empty()).map(|it| (&**it, &**it)));
     if options.iter().all(|(value, _)| *value != chosen) {
@@ -227,7 +227,7 @@ struct View<'a> {
 }
 
 impl View<'_> {
-    fn draw(&self, params: &Params, publications: Result<Vec<Mark>>) -> Markup {
+    fn draw(&self, params: &Params, publications: Result<Vec<Mark>>) -> Html {
         let failure = publications.as_ref().err().map(problem);
         let mut marks = publications.unwrap_or_default();
         marks.extend(self.chart.new_versions.iter().map(|it| Mark {
@@ -383,7 +383,7 @@ impl View<'_> {
         )
     }
 
-    fn versions_table(&self, params: &Params) -> Markup {
+    fn versions_table(&self, params: &Params) -> Html {
         let rows = html! {
             @for (version, summary) in &self.chart.versions {
                 tr {
@@ -396,7 +396,7 @@ impl View<'_> {
     }
 }
 
-fn marks_table(marks: &[Mark]) -> Markup {
+fn marks_table(marks: &[Mark]) -> Html {
     let rows = html! {
         @for (number, mark) in (1..).zip(marks) {
             tr { td { span.badge { (number) } } td { (time(mark.at_ms)) } td { a href=(mark.link) { (mark.text) } } }

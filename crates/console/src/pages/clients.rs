@@ -2,7 +2,7 @@
 
 use catena_audit::clients::{ClientList, ClientUsage, Order};
 use catena_middleware::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::keys;
 use crate::{
@@ -49,7 +49,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
     Ok(Page::new(title(), content))
 }
 
-fn form(params: &Params) -> Markup {
+fn form(params: &Params) -> Html {
     let figures = [
         ("", t("requests", "请求")),
         ("bytes", t("bytes", "字节")),
@@ -69,7 +69,7 @@ fn form(params: &Params) -> Markup {
     }
 }
 
-fn clients(clients: &[ClientUsage]) -> Markup {
+fn clients(clients: &[ClientUsage]) -> Html {
     let titles = [
         t("User", "用户"),
         t("Address", "地址"),

@@ -9,7 +9,7 @@ use catena_config::{
 };
 use catena_middleware::Result;
 use catena_util::task::try_join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::keys::tabs;
 use crate::{
@@ -54,7 +54,7 @@ pub(crate) async fn warnings(
     values: Values<'_>,
     name: &DocumentName,
     change: Option<&Change>,
-) -> Markup {
+) -> Html {
     let warnings = part(async { Ok(values.documents().warnings(name, change).await) });
     let warnings = warnings.await.unwrap_or_default();
     html! { @for warning in warnings { (notice(&hide(&warning))) } }
@@ -152,9 +152,9 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
 
 /// The parts of a document's page that depend on the right to see values.
 struct Parts {
-    warnings: Markup,
-    content: Markup,
-    canaries: Markup,
+    warnings: Html,
+    content: Html,
+    canaries: Html,
     /// `None` if the document does not exist.
     version: Option<u64>,
     may_roll_back: bool,
@@ -243,7 +243,7 @@ fn sizes(outline: &Outline) -> Parts {
     };
 
     Parts {
-        warnings: Markup::default(),
+        warnings: Html::default(),
         content: card(&title(outline.version), &content),
         canaries,
         version: outline.version.map(|(number, _)| number),
@@ -260,7 +260,7 @@ fn title(version: Option<(u64, Format)>) -> String {
     }
 }
 
-fn editor(name: &DocumentName, current: &Current, user: &User) -> Markup {
+fn editor(name: &DocumentName, current: &Current, user: &User) -> Html {
     let content = html! {
         @if user.may_change && current.is_editable() {
             form.stack #editor method="post" action="preview" {
@@ -297,7 +297,7 @@ fn editor(name: &DocumentName, current: &Current, user: &User) -> Markup {
     card(&title(current.version()), &content)
 }
 
-fn versions(name: &DocumentName, history: &[HistoryEntry], parts: &Parts, user: &User) -> Markup {
+fn versions(name: &DocumentName, history: &[HistoryEntry], parts: &Parts, user: &User) -> Html {
     let (app, doc) = (name.app().app(), name.doc());
     let rows = html! {
         @for entry in history {
@@ -333,7 +333,7 @@ fn versions(name: &DocumentName, history: &[HistoryEntry], parts: &Parts, user: 
     )
 }
 
-fn canaries(name: &DocumentName, current: &Current, user: &User) -> Markup {
+fn canaries(name: &DocumentName, current: &Current, user: &User) -> Html {
     html! {
         @if current.rules.is_empty() { p.muted { (t("None.", "无。")) } }
         @for (rule, gray) in &current.rules {
@@ -347,7 +347,7 @@ fn canaries(name: &DocumentName, current: &Current, user: &User) -> Markup {
 }
 
 /// Instances that have not applied the document come first.
-fn followers(listeners: &BTreeMap<String, Option<ListenerState>>) -> Markup {
+fn followers(listeners: &BTreeMap<String, Option<ListenerState>>) -> Html {
     let mut sorted = Vec::from_iter(listeners);
     sorted.sort_by_key(|(_, it)| {
         it.as_ref()
@@ -380,7 +380,7 @@ fn followers(listeners: &BTreeMap<String, Option<ListenerState>>) -> Markup {
 }
 
 /// The name of a document, as a link to its page.
-pub(super) fn document_link(name: &DocumentName) -> Markup {
+pub(super) fn document_link(name: &DocumentName) -> Html {
     let (app, doc) = (name.app().app(), name.doc());
     html! { a href=(link_of(app, doc)) { (app) "/" (doc) } }
 }

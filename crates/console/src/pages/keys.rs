@@ -1,7 +1,7 @@
 //! Keys by prefix, and one key with its editor, lease and history.
 
 use catena_middleware::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{audit, clients};
 use crate::{
@@ -28,7 +28,7 @@ const LISTED_CHARS_MAX: usize = 100;
 /// The page of a key shows this much of each version.
 const SHOWN_CHARS_MAX: usize = 50_000;
 
-pub(super) fn tabs(current: &str) -> Markup {
+pub(super) fn tabs(current: &str) -> Html {
     html! {
         p.row {
             a.tab href="keys" aria-current=[(current == "keys").then_some("true")] { (t("Keys", "键")) }
@@ -71,7 +71,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
 }
 
 /// A link for each folder above a key.
-fn path(key: &[u8]) -> Markup {
+fn path(key: &[u8]) -> Html {
     let ends = (1..key.len()).filter(|at| key[*at] == b'/');
     let mut start = 0;
     let folders = ends.map(|end| (std::mem::replace(&mut start, end + 1), end));
@@ -99,7 +99,7 @@ fn value(key: &Key, chars_max: usize) -> Option<String> {
     ))
 }
 
-pub(super) fn entries(listing: &Listing, user: &User, params: &Params) -> Markup {
+pub(super) fn entries(listing: &Listing, user: &User, params: &Params) -> Html {
     let rows = html! {
         @for entry in &listing.entries {
             @match entry {
@@ -186,7 +186,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
 }
 
 /// The form for a key, or why it has none.
-fn editor(key: &[u8], current: Option<&Key>) -> Result<Markup> {
+fn editor(key: &[u8], current: Option<&Key>) -> Result<Html> {
     let key = check_key(key)?;
     let value = current.and_then(|current| current.value.as_deref());
     let value = check_value(value.unwrap_or_default())?;
@@ -204,7 +204,7 @@ fn editor(key: &[u8], current: Option<&Key>) -> Result<Markup> {
     })
 }
 
-pub(super) fn lease_link(id: i64) -> Markup {
+pub(super) fn lease_link(id: i64) -> Html {
     let id = format!("{id:x}");
     html! { a href=(link_to("leases", "id", &id)) { code { (id) } } }
 }

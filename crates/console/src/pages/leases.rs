@@ -3,7 +3,7 @@
 use catena_client::pb::LeaseTimeToLiveResponse;
 use catena_middleware::Result;
 use catena_util::task::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::keys;
 use crate::{
@@ -61,7 +61,7 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     Ok(Page::new(t("Leases", "租约"), content))
 }
 
-fn cells(lease: &LeaseTimeToLiveResponse, keys_max: usize) -> Markup {
+fn cells(lease: &LeaseTimeToLiveResponse, keys_max: usize) -> Html {
     let mut shown = Vec::from_iter(lease.keys.iter().filter(|key| closed_prefix(key).is_none()));
     shown.sort();
     shown.truncate(keys_max);

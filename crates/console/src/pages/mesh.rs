@@ -1,7 +1,7 @@
 //! The mesh, as cards of the pages of services. Without a mesh, they are left out.
 
 use catena_mesh_control::{Overview, ProxyState, ServiceSummary};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::Console,
@@ -19,9 +19,9 @@ async fn read(console: &Console) -> Option<Overview> {
     part(read).await.ok().flatten()
 }
 
-pub(super) async fn overview(console: &Console, user: &User) -> Markup {
+pub(super) async fn overview(console: &Console, user: &User) -> Html {
     let Some(overview) = read(console).await else {
-        return Markup::default();
+        return Html::default();
     };
 
     let rows = html! {
@@ -50,10 +50,10 @@ pub(super) async fn overview(console: &Console, user: &User) -> Markup {
     card(title(), &html! { (problems) (table(&titles, &rows)) })
 }
 
-pub(super) async fn proxies(console: &Console, user: &User, service: &str) -> Markup {
+pub(super) async fn proxies(console: &Console, user: &User, service: &str) -> Html {
     let overview = read(console).await;
     let Some(service) = overview.as_ref().and_then(|it| it.services.get(service)) else {
-        return Markup::default();
+        return Html::default();
     };
 
     let rows = html! {
@@ -85,6 +85,6 @@ fn title() -> &'static str {
     t("Mesh", "服务网格")
 }
 
-fn rules(service: &ServiceSummary, user: &User) -> Markup {
+fn rules(service: &ServiceSummary, user: &User) -> Html {
     html! { @for rule in &service.rules { div { (user.quote(rule)) } } }
 }

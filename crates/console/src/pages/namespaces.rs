@@ -1,7 +1,7 @@
 //! All namespaces, and the services and documents of one.
 
 use catena_middleware::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{documents::link_of, services::registered};
 use crate::{
@@ -46,8 +46,8 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         part(documents(console, &id, params))
     );
     let content = html! {
-        (try_card(t("Services", "服务"), &services, Markup::clone))
-        (try_card(t("Documents", "配置文档"), &documents, Markup::clone))
+        (try_card(t("Services", "服务"), &services, Html::clone))
+        (try_card(t("Documents", "配置文档"), &documents, Html::clone))
         @if user.may_change {
             form.card.row action="document" {
                 (hidden(&[]))
@@ -65,7 +65,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
 }
 
 /// The names of the services, and the instances of the chosen one.
-async fn services(console: &Console, user: &User, params: &Params) -> Result<Markup> {
+async fn services(console: &Console, user: &User, params: &Params) -> Result<Html> {
     let mut all = console.store.open_services().await?;
     all.retain(|service| !service.as_str().starts_with("catena-"));
 
@@ -85,7 +85,7 @@ async fn services(console: &Console, user: &User, params: &Params) -> Result<Mar
     })
 }
 
-async fn documents(console: &Console, id: &str, params: &Params) -> Result<Markup> {
+async fn documents(console: &Console, id: &str, params: &Params) -> Result<Html> {
     let names = console.store.document_names(id).await?;
 
     let names = names.iter().filter_map(|name| {

@@ -8,7 +8,7 @@ use catena_collector::{
     topology::{Node, NodeKind, Topology},
 };
 use catena_middleware::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{alerts, changes::entries_table, regions};
 use crate::{
@@ -113,7 +113,7 @@ async fn closed_sites(console: &Console, user: &User) -> Vec<Check> {
 }
 
 /// The problems, and the other checks on request. Open incidents have their own place on the page.
-fn health_card(checks: &[Check], user: &User) -> Markup {
+fn health_card(checks: &[Check], user: &User) -> Html {
     let mut checks = health::summary(checks);
     checks.retain(|it| it.name != "incident");
 
@@ -136,7 +136,7 @@ fn health_card(checks: &[Check], user: &User) -> Markup {
     card(t("Health", "健康状况"), &content)
 }
 
-fn checks_table(checks: &[Check], user: &User) -> Markup {
+fn checks_table(checks: &[Check], user: &User) -> Html {
     let rows = html! {
         @for check in checks {
             tr {
@@ -168,7 +168,7 @@ fn totals(
     cluster: Option<&Cluster>,
     down: &[&str],
     open: Option<&[Incident]>,
-) -> Markup {
+) -> Html {
     let services = topology.map(|topology| {
         let is_busy = |node: &&Node| node.kind == NodeKind::Service && node.summary.count > 0;
         Vec::from_iter(topology.nodes.iter().filter(is_busy))
@@ -215,11 +215,11 @@ fn totals(
     }
 }
 
-fn total(title: &str, value: Option<String>, is_failing: bool) -> Markup {
+fn total(title: &str, value: Option<String>, is_failing: bool) -> Html {
     html! { div.failed[is_failing] { dt { (title) } dd { (value.as_deref().unwrap_or("–")) } } }
 }
 
-fn edges(topology: &Topology, paging: &Paging) -> Markup {
+fn edges(topology: &Topology, paging: &Paging) -> Html {
     let rows = html! {
         @for edge in &topology.edges[paging.range.clone()] {
             tr data-edge={ (edge.from) " " (edge.to) } {
@@ -232,7 +232,7 @@ fn edges(topology: &Topology, paging: &Paging) -> Markup {
     html! { (table(&figure_titles(&[t("From", "来源"), t("To", "目标")], &[]), &rows)) (paging.links) }
 }
 
-fn members((status, members): &Cluster, down: &[&str]) -> Markup {
+fn members((status, members): &Cluster, down: &[&str]) -> Html {
     let rows = html! {
         @for member in members {
             tr {

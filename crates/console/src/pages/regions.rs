@@ -2,7 +2,7 @@
 
 use catena_middleware::Error;
 use catena_regions::{Health, Row, Status};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::Console,
@@ -13,11 +13,11 @@ use crate::{
     view::{Tone, badge, card, notice, seconds, table},
 };
 
-pub(super) async fn overview(console: &Console, user: &User) -> Markup {
+pub(super) async fn overview(console: &Console, user: &User) -> Html {
     // The other parts of the page show the errors of the store.
     let read = part(async { Status::read(&console.app).await.map_err(Error::internal) });
     let Ok(Some(status)) = read.await else {
-        return Markup::default();
+        return Html::default();
     };
 
     let titles = [
@@ -36,7 +36,7 @@ pub(super) async fn overview(console: &Console, user: &User) -> Markup {
     html! { div #regions { (card(t("Regions", "区域"), &content)) } }
 }
 
-fn row(region: &Row, is_own: bool, user: &User) -> Markup {
+fn row(region: &Row, is_own: bool, user: &User) -> Html {
     let (tone, chinese) = match region.health {
         Health::Up => (Tone::Good, "正常"),
         Health::Drained => (Tone::Warning, "已摘流"),

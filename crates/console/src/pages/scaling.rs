@@ -1,7 +1,7 @@
 //! What the scaler has done, as cards of the pages of services. Without a scaler, they are left out.
 
 use catena_scaler::{Reason, Record};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::Console,
@@ -23,16 +23,16 @@ async fn records(console: &Console) -> Vec<Record> {
     part(read).await.unwrap_or_default()
 }
 
-pub(super) async fn overview(console: &Console, user: &User) -> Markup {
+pub(super) async fn overview(console: &Console, user: &User) -> Html {
     let records = records(console).await;
     html! { @if !records.is_empty() { (card(t("Autoscaling", "自动扩缩容"), &counts(&records, user))) } }
 }
 
-pub(super) async fn decisions(console: &Console, user: &User, service: &str) -> Markup {
+pub(super) async fn decisions(console: &Console, user: &User, service: &str) -> Html {
     let mut records = records(console).await;
     records.retain(|record| record.service == service);
     let Some(record) = records.first() else {
-        return Markup::default();
+        return Html::default();
     };
 
     let rows = html! {
@@ -58,7 +58,7 @@ pub(super) async fn decisions(console: &Console, user: &User, service: &str) -> 
     )
 }
 
-fn counts(records: &[Record], user: &User) -> Markup {
+fn counts(records: &[Record], user: &User) -> Html {
     let rows = html! {
         @for record in records {
             @let tone = if record.ready < record.desired { Tone::Warning } else { Tone::Good };

@@ -10,7 +10,7 @@ use catena_collector::{
 use catena_middleware::Result;
 use catena_registry::{Instance, Status, discover::UnreadableKey};
 use catena_util::task::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{canary, mesh, overview::PERIOD, scaling};
 use crate::{
@@ -101,7 +101,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
     Ok(if searches_all { page.once() } else { page })
 }
 
-fn unreadable_keys(keys: &[UnreadableKey]) -> Markup {
+fn unreadable_keys(keys: &[UnreadableKey]) -> Html {
     let rows = html! {
         @for unreadable in keys.iter().take(PAGE_INSTANCES) {
             tr { td { code { (unreadable.key) } } td { (hide(&unreadable.reason)) } }
@@ -113,7 +113,7 @@ fn unreadable_keys(keys: &[UnreadableKey]) -> Markup {
     )
 }
 
-fn health(instances: &[Arc<Instance>], node: Option<&Node>, is_lost: bool) -> Markup {
+fn health(instances: &[Arc<Instance>], node: Option<&Node>, is_lost: bool) -> Html {
     let callable = instances.iter().filter(|it| it.is_callable()).count();
     let tone = match (callable, instances.len()) {
         (_, 0) if is_lost => return lost_badge(),
@@ -142,11 +142,11 @@ fn health(instances: &[Arc<Instance>], node: Option<&Node>, is_lost: bool) -> Ma
     )
 }
 
-fn lost_badge() -> Markup {
+fn lost_badge() -> Html {
     badge(Tone::Bad, t("no instance is up", "没有可用实例"))
 }
 
-pub(crate) fn state(instance: &Instance) -> Markup {
+pub(crate) fn state(instance: &Instance) -> Html {
     match instance.status {
         _ if !instance.enabled => badge(Tone::Bad, t("disabled", "已禁用")),
         Status::Up => badge(Tone::Good, t("up", "正常")),
@@ -217,7 +217,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     Ok(Page::new(&name, content))
 }
 
-pub(super) fn registered(instances: &[Arc<Instance>], node: Option<&Node>, user: &User) -> Markup {
+pub(super) fn registered(instances: &[Arc<Instance>], node: Option<&Node>, user: &User) -> Html {
     let rows = html! {
         @for instance in instances {
             @let fields = [("service", instance.service.as_str()), ("id", &instance.id)];
@@ -260,7 +260,7 @@ pub(super) fn registered(instances: &[Arc<Instance>], node: Option<&Node>, user:
     )
 }
 
-fn unregistered(processes: &[ProcessReport], service: &str, node: Option<&Node>) -> Markup {
+fn unregistered(processes: &[ProcessReport], service: &str, node: Option<&Node>) -> Html {
     let rows = html! {
         @for instance in processes.iter().flat_map(|it| &it.instances).filter(|it| it.service == service) {
             tr {
@@ -276,7 +276,7 @@ fn unregistered(processes: &[ProcessReport], service: &str, node: Option<&Node>)
     )
 }
 
-fn routes(node: Option<&Node>) -> Markup {
+fn routes(node: Option<&Node>) -> Html {
     let rows = html! {
         @if let Some(node) = node {
             @for (route, summary) in &node.routes {
@@ -308,7 +308,7 @@ fn process_name(process: &ProcessReport) -> String {
         .unwrap_or_default()
 }
 
-fn breakers(processes: &[ProcessReport], service: &str) -> Markup {
+fn breakers(processes: &[ProcessReport], service: &str) -> Html {
     let mut all = Vec::from_iter(
         processes
             .iter()
@@ -346,7 +346,7 @@ fn breakers(processes: &[ProcessReport], service: &str) -> Markup {
     )
 }
 
-fn limits(processes: &[ProcessReport], service: &str) -> Markup {
+fn limits(processes: &[ProcessReport], service: &str) -> Html {
     let title = |name: &str| match name {
         "catena_policy_limit_gateways" => {
             Some(t("Gateways that share the rate limit", "共享限流的网关数"))

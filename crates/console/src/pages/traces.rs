@@ -5,7 +5,7 @@ use std::time::Duration;
 use catena_collector::traces::{Search, Sort, Status, TraceSummary};
 use catena_middleware::Result;
 use catena_util::now_ms;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::Console,
@@ -109,7 +109,7 @@ async fn find(console: &Console, params: &Params) -> Result<Found> {
     })
 }
 
-fn page_links(params: &Params, found: Option<&Found>) -> Markup {
+fn page_links(params: &Params, found: Option<&Found>) -> Html {
     let link = |before: &str, after: &str| {
         params.link_with_all(&[("before", before.as_bytes()), ("after", after.as_bytes())])
     };
@@ -200,7 +200,7 @@ fn search(params: &Params) -> Result<Search> {
 }
 
 /// A table of the traces that have a span with this attribute.
-pub async fn traces_with(console: &Console, attribute: &str, value: &str) -> Result<Markup> {
+pub async fn traces_with(console: &Console, attribute: &str, value: &str) -> Result<Html> {
     let search = Search {
         attributes: vec![(attribute.to_owned(), value.to_owned())],
         ..Search::default()
@@ -208,7 +208,7 @@ pub async fn traces_with(console: &Console, attribute: &str, value: &str) -> Res
     Ok(summaries(&console.collector.search_traces(&search).await?))
 }
 
-pub(super) fn summaries(traces: &[TraceSummary]) -> Markup {
+pub(super) fn summaries(traces: &[TraceSummary]) -> Html {
     let longest = traces
         .iter()
         .map(|it| it.duration_us)

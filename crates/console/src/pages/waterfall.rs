@@ -9,7 +9,7 @@ use std::{
 use catena_collector::traces::{Attributes, LogLine, Row, SpanKind, Trace};
 use catena_middleware::Result;
 use catena_util::secrets::attributes::{Secrets, without_secrets as hide};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::Console,
@@ -182,7 +182,7 @@ fn share(time_us: i64, trace: &Trace) -> f64 {
     time_us as f64 / trace.duration_us.max(1) as f64
 }
 
-fn facts(trace: &Trace) -> Markup {
+fn facts(trace: &Trace) -> Html {
     let failed = trace.rows.iter().filter(|row| row.error.is_some()).count();
     let corrected = trace.rows.iter().filter(|row| row.clock_us != 0);
     let clocks = BTreeMap::from_iter(corrected.map(|row| (&row.service, row.clock_us)));
@@ -202,7 +202,7 @@ fn facts(trace: &Trace) -> Markup {
 }
 
 /// The policy for content forbids inline styles, so the indent and the bar are SVG.
-fn bar(trace: &Trace, row: &Row, wait_us: i64, colour: usize, is_slowest: bool) -> Markup {
+fn bar(trace: &Trace, row: &Row, wait_us: i64, colour: usize, is_slowest: bool) -> Html {
     let length = |share: f64| format!("{:.2}%", 100.0 * share);
     let source = link(
         "span",
@@ -234,7 +234,7 @@ fn bar(trace: &Trace, row: &Row, wait_us: i64, colour: usize, is_slowest: bool) 
     }
 }
 
-fn log_line(line: &LogLine, depth: u32) -> Markup {
+fn log_line(line: &LogLine, depth: u32) -> Html {
     let tone = match &*line.level {
         "error" | "fatal" => Tone::Bad,
         "warn" => Tone::Warning,
@@ -259,7 +259,7 @@ fn log_line(line: &LogLine, depth: u32) -> Markup {
 }
 
 /// The script reads this when the user opens a row.
-pub(crate) async fn span(console: &Console, params: &Params) -> Result<Markup> {
+pub(crate) async fn span(console: &Console, params: &Params) -> Result<Html> {
     let span = part(
         console
             .collector
@@ -284,7 +284,7 @@ pub(crate) async fn span(console: &Console, params: &Params) -> Result<Markup> {
 }
 
 /// Files of earlier releases, and the spans of Catena's own services, can have secrets.
-fn attributes(attributes: &Attributes) -> Markup {
+fn attributes(attributes: &Attributes) -> Html {
     let mut secrets = Secrets::default();
     html! {
         dl.facts { @for (key, value) in attributes { dt { (key) } dd { code { (secrets.hide(key, value)) } } } }

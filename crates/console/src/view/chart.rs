@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use chrono::DateTime;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{time, time_range};
 use crate::language::t;
@@ -55,7 +55,7 @@ pub(crate) struct Mark {
 }
 
 impl Plot<'_> {
-    pub(crate) fn draw(&self) -> Markup {
+    pub(crate) fn draw(&self) -> Html {
         let peak = self.peak();
         let ticks = value_ticks(peak.map_or(0.0, |(_, value)| value).max(self.top_min));
         let top = ticks.last().copied().unwrap_or(1.0);
@@ -129,7 +129,7 @@ impl Plot<'_> {
         path
     }
 
-    fn time_axis(&self) -> Markup {
+    fn time_axis(&self) -> Html {
         let Range { start, end } = self.range;
         let mut steps = TICK_SECONDS.into_iter().map(|seconds| seconds * 1000);
         let step = steps
@@ -147,7 +147,7 @@ impl Plot<'_> {
     }
 
     /// The area that shows the values of a period, and leads to its traces.
-    fn column(&self, at: usize, column: &Column) -> Markup {
+    fn column(&self, at: usize, column: &Column) -> Html {
         let Range { start, end } = column.period;
         let is_right = self.x(start) < 50.0;
         html! {
@@ -166,7 +166,7 @@ impl Plot<'_> {
 }
 
 /// The script replaces the text with the browser's local time.
-fn clock(ms: i64) -> Markup {
+fn clock(ms: i64) -> Html {
     let time = DateTime::from_timestamp_millis(ms).unwrap_or_default();
     html! { tspan data-clock=(time_range::text(ms)) { (time.format("%T")) } }
 }

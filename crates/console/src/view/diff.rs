@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use similar::{ChangeTag, TextDiff};
 
 use crate::{language::t, secrets::HIDDEN};
@@ -13,7 +13,7 @@ const TIME_LIMIT: Duration = Duration::from_millis(200);
 const CONTEXT_LINES: usize = 3;
 
 /// The secrets of both texts must be hidden already.
-pub(crate) fn diff(before: &str, after: &str) -> Markup {
+pub(crate) fn diff(before: &str, after: &str) -> Html {
     let lines = TextDiff::configure()
         .timeout(TIME_LIMIT)
         .diff_lines(before, after);

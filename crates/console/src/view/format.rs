@@ -1,7 +1,7 @@
 //! Numbers and times as text.
 
 use chrono::DateTime;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// About three significant digits.
 fn number(value: f64) -> String {
@@ -51,7 +51,7 @@ pub(crate) fn bytes(value: f64) -> String {
 }
 
 /// The script replaces the text with the browser's local time.
-pub fn time(ms: i64) -> Markup {
+pub fn time(ms: i64) -> Html {
     let time = DateTime::from_timestamp_millis(ms).unwrap_or_default();
     html! { time datetime=(time.to_rfc3339()) { (time.format("%F %T UTC")) } }
 }

@@ -1,6 +1,6 @@
 //! [`Frame`]: what all pages have around their content.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::{Page, shorten};
 use crate::{language::t, user::User};
@@ -20,7 +20,7 @@ pub(crate) struct Frame<'a> {
 }
 
 impl Frame<'_> {
-    pub(crate) fn around(&self, page: &Page) -> Markup {
+    pub(crate) fn around(&self, page: &Page) -> Html {
         html! {
             (DOCTYPE)
             html lang=(t("en", "zh-CN")) data-theme=(self.theme) {
@@ -60,7 +60,7 @@ impl Frame<'_> {
         }
     }
 
-    fn header(&self) -> Markup {
+    fn header(&self) -> Html {
         let sections = [
             ("./", t("Overview", "概览")),
             ("services", t("Services", "服务")),

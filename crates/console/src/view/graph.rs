@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use catena_collector::topology::{Edge, Node, NodeKind, Summary, Topology};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{is_failing, layers::Layers, millis, notice, percent, rate, shorten};
 use crate::{language::t, params::link_to};
@@ -36,7 +36,7 @@ struct Line<'a> {
     edges: Vec<&'a Edge>,
 }
 
-pub(crate) fn graph(topology: &Topology) -> Markup {
+pub(crate) fn graph(topology: &Topology) -> Html {
     let mut tiles = tiles(topology);
     let is_cut = tiles.len() > NODES_MAX;
     if is_cut {
@@ -214,7 +214,7 @@ fn caption(edge: &Edge) -> String {
     format!("{} → {}: {}", edge.from, edge.to, figures(&edge.summary))
 }
 
-fn draw_line(line: &Line<'_>, index: usize, tiles: &[Tile<'_>], layers: &Layers) -> Markup {
+fn draw_line(line: &Line<'_>, index: usize, tiles: &[Tile<'_>], layers: &Layers) -> Html {
     let first = &tiles[layers.paths[index][0]].node.name;
     let arrow = |at_start| {
         line.edges
@@ -238,7 +238,7 @@ fn draw_line(line: &Line<'_>, index: usize, tiles: &[Tile<'_>], layers: &Layers)
     }
 }
 
-fn draw_tile(tile: &Tile<'_>, x: f64, y: f64) -> Markup {
+fn draw_tile(tile: &Tile<'_>, x: f64, y: f64) -> Html {
     let Node {
         name,
         kind,

@@ -1,7 +1,7 @@
 //! [`Page`]: the content that a frame surrounds.
 
 use catena_middleware::Error;
-use maud::Markup;
+use maud::Html;
 
 use super::problem;
 use crate::language::t;
@@ -9,7 +9,7 @@ use crate::language::t;
 /// The content that the frame of the console surrounds.
 pub struct Page {
     pub(crate) title: String,
-    pub(crate) content: Markup,
+    pub(crate) content: Html,
     pub(crate) status: u16,
     /// Whether the script reads it again and again.
     pub(crate) is_live: bool,
@@ -17,7 +17,7 @@ pub struct Page {
 
 impl Page {
     /// A page that is read again every few seconds.
-    pub fn new(title: &str, content: Markup) -> Self {
+    pub fn new(title: &str, content: Html) -> Self {
         Self {
             title: title.to_owned(),
             content,

@@ -3,7 +3,7 @@
 use catena_collector::parse_time;
 use catena_middleware::Result;
 use chrono::{DateTime, SecondsFormat};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{errors::invalid, language::t, params::Params};
 
@@ -22,7 +22,7 @@ pub(crate) fn text(ms: i64) -> String {
 }
 
 /// The script shows and reads dates in the browser's zone.
-pub(crate) fn fields(since: &str, until: &str) -> Markup {
+pub(crate) fn fields(since: &str, until: &str) -> Html {
     let fields = [
         (
             t("From", "起始时间"),

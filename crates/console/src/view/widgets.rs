@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use catena_collector::topology::Summary;
 use catena_middleware::{Error, Result};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{millis, percent, rate};
 use crate::{
@@ -28,7 +28,7 @@ pub enum Tone {
 }
 
 /// A short state.
-pub fn badge(tone: Tone, text: &str) -> Markup {
+pub fn badge(tone: Tone, text: &str) -> Html {
     let class = match tone {
         Tone::Good => "badge good",
         Tone::Warning => "badge warning",
@@ -38,12 +38,12 @@ pub fn badge(tone: Tone, text: &str) -> Markup {
     html! { span class=(class) { (text) } }
 }
 
-pub(crate) fn notice(text: &str) -> Markup {
+pub(crate) fn notice(text: &str) -> Html {
     html! { p.notice { (text) } }
 }
 
 /// Takes the place of values that the user may not see.
-pub(crate) fn values_notice() -> Markup {
+pub(crate) fn values_notice() -> Html {
     let text = t(
         "To see the values of keys and documents, you need the scope ",
         "查看键和配置文档的值需要权限 ",
@@ -52,7 +52,7 @@ pub(crate) fn values_notice() -> Markup {
 }
 
 /// An error.
-pub fn problem(error: &Error) -> Markup {
+pub fn problem(error: &Error) -> Html {
     html! {
         p.problem data-line=[error.metadata().get("line")] {
             (hide(error.message()))
@@ -62,19 +62,24 @@ pub fn problem(error: &Error) -> Markup {
 }
 
 /// A box with a title.
-pub fn card(title: &str, content: &Markup) -> Markup {
+pub fn card(title: &str, content: &Html) -> Html {
     html! { section.card { h2 { (title) } (content) } }
 }
 
 /// A card that shows the error if its part has failed.
-pub fn try_card<T>(title: &str, data: &Result<T>, show: impl FnOnce(&T) -> Markup) -> Markup {
+pub fn try_card<T>(title: &str, data: &Result<T>, show: impl FnOnce(&T) -> Html) -> Html {
     card(title, &data.as_ref().map_or_else(problem, show))
 }
 
+/// Whether a fragment has no text at all. maud lends no reference to the text, so it is copied.
+pub(crate) fn is_empty(fragment: &Html) -> bool {
+    fragment.clone().into_string().is_empty()
+}
+
 /// A title that begins with `#` belongs to a column of numbers.
-pub fn table(titles: &[&str], rows: &Markup) -> Markup {
+pub fn table(titles: &[&str], rows: &Html) -> Html {
     html! {
-        @if rows.0.is_empty() {
+        @if is_empty(rows) {
             p.muted { (t("None.", "无。")) }
         } @else {
             table {
@@ -102,7 +107,7 @@ pub(crate) fn is_failing(summary: &Summary) -> bool {
     summary.error_ratio >= 0.01
 }
 
-pub(crate) fn figure_cells(summary: Option<&Summary>) -> Markup {
+pub(crate) fn figure_cells(summary: Option<&Summary>) -> Html {
     html! {
         @if let Some(summary) = summary.filter(|summary| summary.count > 0) {
             td.number { (rate(summary.rate)) }
@@ -114,7 +119,7 @@ pub(crate) fn figure_cells(summary: Option<&Summary>) -> Markup {
     }
 }
 
-pub(crate) fn hidden(fields: &[(&str, &str)]) -> Markup {
+pub(crate) fn hidden(fields: &[(&str, &str)]) -> Html {
     html! {
         @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
         @if let Some(id) = crate::namespace::open() { input type="hidden" name=(crate::namespace::FIELD) value=(id); }
@@ -147,7 +152,7 @@ pub(crate) fn action_title(action: &str) -> &str {
 }
 
 /// Buttons that open the previews of changes. Users who may only read get none.
-pub(crate) fn action(user: &User, actions: &[&str], fields: &[(&str, &str)]) -> Markup {
+pub(crate) fn action(user: &User, actions: &[&str], fields: &[(&str, &str)]) -> Html {
     let titled = actions.iter().map(|name| (*name, action_title(name)));
     form_of_buttons(user, &titled.collect::<Vec<_>>(), fields)
 }
@@ -170,12 +175,12 @@ impl Action {
 }
 
 /// Buttons that open the previews of changes, if the user may make changes.
-pub fn buttons(user: &User, actions: &[Action], fields: &[(&str, &str)]) -> Markup {
+pub fn buttons(user: &User, actions: &[Action], fields: &[(&str, &str)]) -> Html {
     let titled = actions.iter().map(|action| (action.name, action.title()));
     form_of_buttons(user, &titled.collect::<Vec<_>>(), fields)
 }
 
-fn form_of_buttons(user: &User, actions: &[(&str, &str)], fields: &[(&str, &str)]) -> Markup {
+fn form_of_buttons(user: &User, actions: &[(&str, &str)], fields: &[(&str, &str)]) -> Html {
     html! {
         @if user.may_change {
             form.inline method="post" action="preview" {
@@ -187,12 +192,12 @@ fn form_of_buttons(user: &User, actions: &[(&str, &str)], fields: &[(&str, &str)
 }
 
 /// A text field with its label.
-pub fn field(label: &str, name: &str, value: &str, example: &str) -> Markup {
+pub fn field(label: &str, name: &str, value: &str, example: &str) -> Html {
     html! { label { (label) input name=(name) value=(value) placeholder=(example) autocomplete="off"; } }
 }
 
 /// `options` has values and their texts.
-pub fn select(label: &str, name: &str, chosen: &str, options: &[(&str, &str)]) -> Markup {
+pub fn select(label: &str, name: &str, chosen: &str, options: &[(&str, &str)]) -> Html {
     html! {
         label {
             (label)
@@ -206,7 +211,7 @@ pub fn select(label: &str, name: &str, chosen: &str, options: &[(&str, &str)]) -
 /// The part of a long list that the field `page` selects.
 pub(crate) struct Paging {
     pub(crate) range: Range<usize>,
-    pub(crate) links: Markup,
+    pub(crate) links: Html,
 }
 
 impl Paging {

@@ -14,7 +14,6 @@ use catena_tls::{
     read_key, read_roots,
 };
 use tokio_rustls::rustls::{
-    crypto::ring,
     pki_types::UnixTime,
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
@@ -59,7 +58,7 @@ impl Authority {
     pub fn open(folder: &Path) -> Result<Self> {
         let key = read_key_pair(&folder.join(CA_KEY))?;
         let roots = Arc::new(read_roots(&folder.join(CA))?);
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(catena_tls::ring_provider());
         Ok(Self {
             issuer: issuer(key),
             verifier: WebPkiClientVerifier::builder_with_provider(roots, provider).build()?,

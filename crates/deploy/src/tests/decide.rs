@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use catena_tls::Summary;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
 use super::fixtures::{ACCEPTED, BINARY, assert_outcome, describe, host, host_list, program};
 use crate::{

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, os::unix::fs::symlink};
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
 use super::{
@@ -417,7 +417,7 @@ async fn explanation_agrees_with_the_gateway() {
         let tables = serde_json::from_value(table.clone()).unwrap();
         let survey = Survey::new(tables, Setup::with_auth(None), gateway.app.registry());
 
-        for path in all_paths().choose_multiple(&mut random, REQUESTS) {
+        for path in all_paths().sample(&mut random, REQUESTS) {
             let (method, host) = (
                 METHODS.choose(&mut random).unwrap(),
                 HOSTS.choose(&mut random).unwrap(),

@@ -3,7 +3,7 @@
 
 use catena_registry::Scheme;
 use framework::wait_until;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;
 
 use super::fixture::{

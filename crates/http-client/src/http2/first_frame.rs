@@ -95,9 +95,9 @@ fn parse_first_frame(received: &[u8]) -> Option<FirstFrame> {
 
     let length = usize::from(head[0]) << 16 | usize::from(head[1]) << 8 | usize::from(head[2]);
     let end = (FRAME_HEADER_BYTES + length).min(FIRST_FRAME_BYTES_MAX);
-    let settings = received
+    let (settings, _incomplete) = received
         .get(FRAME_HEADER_BYTES..end)?
-        .chunks_exact(SETTING_BYTES);
+        .as_chunks::<SETTING_BYTES>();
 
     let mut streams_max = u32::MAX;
     for setting in settings {

@@ -291,7 +291,7 @@ impl Healer {
 
     async fn keep_marker(self, node: Node) {
         let mut written = None;
-        for checks in 1_u64.. {
+        for checks in 1..=u64::MAX {
             if matches!(self.marker, Marker::ConfigMap(_))
                 && checks.is_multiple_of(CHECKS_PER_MARKER_READ)
                 && matches!(self.marker.read().await, Ok(None))

@@ -20,6 +20,7 @@ use envoy_types::{
 };
 
 use super::{
+    message::message,
     resource::{Resource, duration, identity_matcher, regex, text_matcher},
     routes::{self, has_header, header_matches},
 };
@@ -31,45 +32,46 @@ pub(super) const INBOUND: &str = "_inbound";
 pub(super) const RBAC_FILTER: &str = "envoy.filters.http.rbac";
 
 pub(super) fn inbound_routes(rules: &ServiceRules) -> Arc<Resource> {
-    let action = RouteAction {
+    let action = message!(RouteAction {
         cluster_specifier: Some(ClusterSpecifier::Cluster(LOCAL_CLUSTER.to_owned())),
         timeout: duration(Duration::ZERO),
-        ..RouteAction::default()
-    };
+    });
     let mut route = routes::route(routes::all_paths(), action);
     // Envoy replaces only the first spelling.
     route.request_headers_to_remove = header_spellings("x-forwarded-client-cert").split_off(1);
 
-    let rbac = Some(filter::Rbac {
+    let rbac = Some(message!(filter::Rbac {
         rules: Some(allow(&rules.enforced())),
         shadow_rules: rules.dry_run().as_ref().map(allow),
-        ..filter::Rbac::default()
-    });
+    }));
 
     let filters = &mut route.typed_per_filter_config;
-    filters.insert(RBAC_FILTER.to_owned(), pack_any(RbacPerRoute { rbac }));
+    filters.insert(
+        RBAC_FILTER.to_owned(),
+        pack_any(message!(RbacPerRoute { rbac })),
+    );
     routes::configuration(INBOUND, vec![route])
 }
 
 fn allow(condition: &Condition) -> Rbac {
-    let policy = Policy {
-        permissions: vec![Permission {
+    let policy = message!(Policy {
+        permissions: vec![message!(Permission {
             rule: Some(permission::Rule::Any(true)),
-        }],
+        })],
         principals: vec![principal(condition)],
-        ..Policy::default()
-    };
-    Rbac {
+    });
+    message!(Rbac {
         action: Action::Allow.into(),
         policies: [("rules".to_owned(), policy)].into(),
-        ..Rbac::default()
-    }
+    })
 }
 
 /// A principal can have conditions on the request too, so no permissions are needed.
 fn principal(condition: &Condition) -> Principal {
-    let set = |conditions: &[Condition]| Set {
-        ids: conditions.iter().map(principal).collect(),
+    let set = |conditions: &[Condition]| {
+        message!(Set {
+            ids: conditions.iter().map(principal).collect(),
+        })
     };
     let not = |condition| Identifier::NotId(Box::new(principal(condition)));
     let identifier = match condition {
@@ -80,23 +82,23 @@ fn principal(condition: &Condition) -> Principal {
         Condition::All(all) => Identifier::AndIds(set(all)),
         Condition::Any(any) => Identifier::OrIds(set(any)),
         Condition::Not(inner) => Identifier::NotId(Box::new(principal(inner))),
-        Condition::Caller(service) => Identifier::Authenticated(Authenticated {
+        Condition::Caller(service) => Identifier::Authenticated(message!(Authenticated {
             principal_name: Some(identity_matcher(service)),
-        }),
+        })),
         Condition::Method(method) => {
             let pattern = MatchPattern::SafeRegex(regex(&format!("(?i){method}")));
             Identifier::Header(header_matches(":method", pattern))
         }
         Condition::Path(path) => {
             let matcher = text_matcher(MatchPattern::SafeRegex(regex(path.source())));
-            Identifier::UrlPath(PathMatcher {
+            Identifier::UrlPath(message!(PathMatcher {
                 rule: Some(path_matcher::Rule::Path(matcher)),
-            })
+            }))
         }
         Condition::Header(name) => Identifier::Header(has_header(name)),
     };
 
-    Principal {
+    message!(Principal {
         identifier: Some(identifier),
-    }
+    })
 }

@@ -32,6 +32,7 @@ use envoy_types::{
     util::pack_any,
 };
 
+use super::message::message;
 use super::resource::duration;
 
 /// The HTTP methods with a breaker of their own.
@@ -62,21 +63,21 @@ pub(super) fn filters(plan: &CallPlan) -> Vec<HttpFilter> {
             .chain([OTHER_METHODS, OTHER_GRPC_METHODS]),
     );
 
-    let filter = |method| HttpFilter {
-        name: filter_name(method),
-        disabled: true,
-        config_type: Some(ConfigType::TypedConfig(control.clone())),
-        ..HttpFilter::default()
+    let filter = |method| {
+        message!(HttpFilter {
+            name: filter_name(method),
+            disabled: true,
+            config_type: Some(ConfigType::TypedConfig(control.clone())),
+        })
     };
     methods.into_iter().map(filter).collect()
 }
 
 /// Makes the calls of a route pass the breaker of a method.
 pub(super) fn turn_on(method: &str, route: &mut Route) {
-    let on = FilterConfig {
+    let on = message!(FilterConfig {
         config: Some(Any::default()),
-        ..FilterConfig::default()
-    };
+    });
     route.typed_per_filter_config = [(filter_name(method), pack_any(on))].into();
 }
 
@@ -87,31 +88,30 @@ fn filter_name(method: &str) -> String {
 /// Envoy's admission control has the formula of the breaker `sre`.
 fn admission_control(plan: BreakerPlan) -> AdmissionControl {
     let window_secs = plan.window.as_secs().max(1);
-    let ranges = HTTP_SUCCESSES.map(|(start, end)| Int32Range { start, end });
-    let successes = SuccessCriteria {
-        http_criteria: Some(HttpCriteria {
+    let ranges = HTTP_SUCCESSES.map(|(start, end)| message!(Int32Range { start, end }));
+    let successes = message!(SuccessCriteria {
+        http_criteria: Some(message!(HttpCriteria {
             http_success_status: ranges.into(),
-        }),
-        grpc_criteria: Some(GrpcCriteria {
+        })),
+        grpc_criteria: Some(message!(GrpcCriteria {
             grpc_success_status: GRPC_SUCCESSES.into(),
-        }),
-    };
+        })),
+    });
 
-    AdmissionControl {
+    message!(AdmissionControl {
         evaluation_criteria: Some(EvaluationCriteria::SuccessCriteria(successes)),
         sampling_window: duration(Duration::from_secs(window_secs)),
-        sr_threshold: Some(RuntimePercent {
-            default_value: Some(Percent {
+        sr_threshold: Some(message!(RuntimePercent {
+            default_value: Some(message!(Percent {
                 value: (100.0 * (1.0 - plan.failure_ratio)).max(1.0),
-            }),
+            })),
             runtime_key: "catena.breaker.success".to_owned(),
-        }),
-        rps_threshold: Some(RuntimeUInt32 {
+        })),
+        rps_threshold: Some(message!(RuntimeUInt32 {
             default_value: plan
                 .calls_min
                 .div_ceil(window_secs.try_into().unwrap_or(u32::MAX)),
             runtime_key: "catena.breaker.rate".to_owned(),
-        }),
-        ..AdmissionControl::default()
-    }
+        })),
+    })
 }

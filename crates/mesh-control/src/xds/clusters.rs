@@ -34,6 +34,7 @@ use prost::Name;
 
 use super::{
     endpoints::secure_mark,
+    message::message,
     resource::{ClientKind, Kind, Resource, ads, duration, number},
     tls,
 };
@@ -63,19 +64,17 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan, caller: ClientKind) -> A
         }
     };
 
-    let explicit = ExplicitHttpConfig {
+    let explicit = message!(ExplicitHttpConfig {
         protocol_config: Some(protocol),
-    };
-    let options = HttpProtocolOptions {
+    });
+    let options = message!(HttpProtocolOptions {
         upstream_protocol_options: Some(UpstreamProtocolOptions::ExplicitHttpConfig(explicit)),
-        common_http_protocol_options: Some(core::HttpProtocolOptions {
+        common_http_protocol_options: Some(message!(core::HttpProtocolOptions {
             idle_timeout: duration(IDLE_TIMEOUT),
             max_headers_count: number(RESPONSE_HEADERS_MAX),
             max_response_headers_kb: number(RESPONSE_HEADERS_KIB_MAX),
-            ..core::HttpProtocolOptions::default()
-        }),
-        ..HttpProtocolOptions::default()
-    };
+        })),
+    });
 
     let policy = match plan.algorithm.unwrap_or_default() {
         Algorithm::Ring => LbPolicy::RingHash,
@@ -87,25 +86,24 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan, caller: ClientKind) -> A
         }
     };
 
-    let by_weight = LocalityConfigSpecifier::LocalityWeightedLbConfig(LocalityWeightedLbConfig {});
-    let cluster = Cluster {
-        common_lb_config: Some(CommonLbConfig {
+    let by_weight =
+        LocalityConfigSpecifier::LocalityWeightedLbConfig(LocalityWeightedLbConfig::default());
+    let cluster = message!(Cluster {
+        common_lb_config: Some(message!(CommonLbConfig {
             locality_config_specifier: Some(by_weight),
-            ..CommonLbConfig::default()
-        }),
+        })),
         typed_extension_protocol_options: [(HttpProtocolOptions::full_name(), pack_any(options))]
             .into(),
-        transport_socket_matches: vec![TransportSocketMatch {
+        transport_socket_matches: vec![message!(TransportSocketMatch {
             name: "mesh".to_owned(),
             r#match: Some(secure_mark()),
             transport_socket: tls::envoy_client(service, alpn),
-        }],
-        outlier_detection: Some(OutlierDetection {
+        })],
+        outlier_detection: Some(message!(OutlierDetection {
             max_ejection_percent: number(EJECTED_MAX),
-            ..OutlierDetection::default()
-        }),
+        })),
         ..cluster(caller.cluster(service), plan, policy)
-    };
+    });
     Resource::new(Kind::Clusters, &caller.cluster(service), cluster)
 }
 
@@ -117,39 +115,32 @@ pub(super) fn for_grpc(service: &str, plan: &CallPlan, is_secure: bool) -> Arc<R
         None => LbPolicy::RoundRobin,
     };
     let name = ClientKind::Grpc.cluster(service);
-    let cluster = Cluster {
+    let cluster = message!(Cluster {
         transport_socket: tls::grpc_client(service).filter(|_| is_secure),
         ..cluster(name.clone(), plan, policy)
-    };
+    });
     Resource::new(Kind::Clusters, &name, cluster)
 }
 
 fn cluster(name: String, plan: &CallPlan, policy: LbPolicy) -> Cluster {
     // Without a value, Envoy and gRPC would allow 1,024 calls.
     let limit = number(plan.concurrency.unwrap_or(u32::MAX));
-    Cluster {
+    message!(Cluster {
         name,
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into())),
-        eds_cluster_config: Some(EdsClusterConfig {
-            eds_config: ads(),
-            ..EdsClusterConfig::default()
-        }),
+        eds_cluster_config: Some(message!(EdsClusterConfig { eds_config: ads() })),
         connect_timeout: duration(CONNECT_TIMEOUT),
         lb_policy: policy.into(),
-        circuit_breakers: Some(CircuitBreakers {
-            thresholds: vec![Thresholds {
+        circuit_breakers: Some(message!(CircuitBreakers {
+            thresholds: vec![message!(Thresholds {
                 // At a limit of connections, Envoy would queue calls instead of refusing them.
                 max_connections: number(u32::MAX),
                 max_pending_requests: limit,
                 max_requests: limit,
-                retry_budget: Some(RetryBudget {
+                retry_budget: Some(message!(RetryBudget {
                     min_retry_concurrency: number(RETRIES_MIN),
-                    ..RetryBudget::default()
-                }),
-                ..Thresholds::default()
-            }],
-            ..CircuitBreakers::default()
-        }),
-        ..Cluster::default()
-    }
+                })),
+            })],
+        })),
+    })
 }

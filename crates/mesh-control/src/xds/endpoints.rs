@@ -18,6 +18,7 @@ use envoy_types::pb::{
     google::protobuf::{Struct, Value, value},
 };
 
+use super::message::message;
 use super::resource::{ClientKind, Kind, Resource, number, socket_address};
 
 /// The sum of the weights of gRPC's localities. It must fit into 32 bits.
@@ -117,11 +118,10 @@ pub(super) fn assignment(service: &str, caller: ClientKind, groups: &[Group<'_>]
         }
     }
 
-    let assignment = ClusterLoadAssignment {
+    let assignment = message!(ClusterLoadAssignment {
         cluster_name: caller.cluster(service),
         endpoints,
-        ..ClusterLoadAssignment::default()
-    };
+    });
     Resource::new(Kind::Endpoints, &caller.cluster(service), assignment)
 }
 
@@ -131,35 +131,31 @@ fn locality(
     weight: u32,
     backends: &[(&Backend, u32)],
 ) -> LocalityLbEndpoints {
-    let endpoint = |(backend, weight): &(&Backend, u32)| LbEndpoint {
-        host_identifier: Some(HostIdentifier::Endpoint(Endpoint {
-            address: socket_address(backend.address),
-            ..Endpoint::default()
-        })),
-        load_balancing_weight: number(*weight),
-        metadata: backend.is_secure.then(|| Metadata {
-            filter_metadata: [("envoy.transport_socket_match".to_owned(), secure_mark())].into(),
-            ..Metadata::default()
-        }),
-        ..LbEndpoint::default()
+    let endpoint = |(backend, weight): &(&Backend, u32)| {
+        message!(LbEndpoint {
+            host_identifier: Some(HostIdentifier::Endpoint(message!(Endpoint {
+                address: socket_address(backend.address),
+            }))),
+            load_balancing_weight: number(*weight),
+            metadata: backend.is_secure.then(|| message!(Metadata {
+                filter_metadata: [("envoy.transport_socket_match".to_owned(), secure_mark())]
+                    .into(),
+            })),
+        })
     };
 
-    LocalityLbEndpoints {
-        locality: Some(Locality {
-            sub_zone,
-            ..Locality::default()
-        }),
+    message!(LocalityLbEndpoints {
+        locality: Some(message!(Locality { sub_zone })),
         priority,
         load_balancing_weight: number(weight),
         lb_endpoints: backends.iter().map(endpoint).collect(),
-        ..LocalityLbEndpoints::default()
-    }
+    })
 }
 
 /// The metadata of endpoints that Envoy calls with mutual TLS.
 pub(super) fn secure_mark() -> Struct {
     let kind = Some(value::Kind::BoolValue(true));
-    Struct {
-        fields: [("tls".to_owned(), Value { kind })].into(),
-    }
+    message!(Struct {
+        fields: [("tls".to_owned(), message!(Value { kind }))].into(),
+    })
 }

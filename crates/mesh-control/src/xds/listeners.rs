@@ -35,6 +35,7 @@ use envoy_types::{
 use super::{
     access::{INBOUND, RBAC_FILTER},
     breakers,
+    message::message,
     resource::{Kind, Resource, ads, duration, socket_address, text_matcher},
     tls,
 };
@@ -44,15 +45,12 @@ pub(super) static INBOUND_LISTENER: LazyLock<Arc<Resource>> = LazyLock::new(inbo
 
 fn inbound() -> Arc<Resource> {
     let rbac = http_filter(RBAC_FILTER, pack_any(Rbac::default()));
-    let manager = HttpConnectionManager {
+    let manager = message!(HttpConnectionManager {
         // The program learns the caller's identity from `x-forwarded-client-cert`.
         forward_client_cert_details: ForwardClientCertDetails::SanitizeSet.into(),
-        set_current_client_cert_details: Some(SetCurrentClientCertDetails {
-            uri: true,
-            ..SetCurrentClientCertDetails::default()
-        }),
+        set_current_client_cert_details: Some(message!(SetCurrentClientCertDetails { uri: true })),
         ..manager(INBOUND, vec![rbac])
-    };
+    });
     listener(INBOUND, manager, tls::envoy_server())
 }
 
@@ -62,22 +60,20 @@ pub(super) fn outbound(service: &str, plan: &CallPlan) -> Arc<Resource> {
 }
 
 pub(super) fn at(address: SocketAddr, listener: Arc<Resource>) -> Arc<Resource> {
-    let own = Listener {
+    let own = message!(Listener {
         address: socket_address(address),
-        ..Listener::default()
-    };
+    });
     Resource::with_shared(Kind::Listeners, &listener.name, own, Some(listener.clone()))
 }
 
 /// What a gRPC client gets for `xds:///SERVICE`.
 pub(super) fn for_grpc(service: &str) -> Arc<Resource> {
-    let listener = Listener {
+    let listener = message!(Listener {
         name: service.to_owned(),
-        api_listener: Some(ApiListener {
+        api_listener: Some(message!(ApiListener {
             api_listener: Some(pack_any(manager(service, Vec::new()))),
-        }),
-        ..Listener::default()
-    };
+        })),
+    });
     Resource::new(Kind::Listeners, service, listener)
 }
 
@@ -86,61 +82,54 @@ fn listener(
     manager: HttpConnectionManager,
     transport_socket: Option<TransportSocket>,
 ) -> Arc<Resource> {
-    let listener = Listener {
+    let listener = message!(Listener {
         name: name.to_owned(),
         // Otherwise two proxies could share a port, and get each other's calls.
-        enable_reuse_port: Some(BoolValue { value: false }),
-        filter_chains: vec![FilterChain {
-            filters: vec![Filter {
+        enable_reuse_port: Some(message!(BoolValue { value: false })),
+        filter_chains: vec![message!(FilterChain {
+            filters: vec![message!(Filter {
                 name: "envoy.filters.network.http_connection_manager".to_owned(),
                 config_type: Some(filter::ConfigType::TypedConfig(pack_any(manager))),
-            }],
+            })],
             transport_socket,
-            ..FilterChain::default()
-        }],
-        ..Listener::default()
-    };
+        })],
+    });
     Resource::new(Kind::Listeners, name, listener)
 }
 
 fn manager(name: &str, filters: Vec<HttpFilter>) -> HttpConnectionManager {
-    let router = pack_any(Router {
+    let router = pack_any(message!(Router {
         suppress_envoy_headers: true,
-        ..Router::default()
-    });
+    }));
     let router = http_filter("envoy.filters.http.router", router);
-    HttpConnectionManager {
+    message!(HttpConnectionManager {
         stat_prefix: name.to_owned(),
-        route_specifier: Some(RouteSpecifier::Rds(Rds {
+        route_specifier: Some(RouteSpecifier::Rds(message!(Rds {
             config_source: ads(),
             route_config_name: name.to_owned(),
-        })),
+        }))),
         http_filters: filters.into_iter().chain([router]).collect(),
         // By default, Envoy ends a stream that is silent for five minutes.
         stream_idle_timeout: duration(Duration::ZERO),
         server_header_transformation: ServerHeaderTransformation::PassThrough.into(),
         // The program decides whether it wants an upload.
         proxy_100_continue: true,
-        http_protocol_options: Some(Http1ProtocolOptions {
+        http_protocol_options: Some(message!(Http1ProtocolOptions {
             accept_http_10: true,
             default_host_for_http_10: "localhost".to_owned(),
             allow_custom_methods: true,
             // Apache's HttpClient offers this upgrade in each request, and Envoy would answer 403.
             ignore_http_11_upgrade: vec![text_matcher(MatchPattern::Prefix("TLS/".to_owned()))],
-            ..Http1ProtocolOptions::default()
-        }),
-        upgrade_configs: vec![UpgradeConfig {
+        })),
+        upgrade_configs: vec![message!(UpgradeConfig {
             upgrade_type: "websocket".to_owned(),
-            ..UpgradeConfig::default()
-        }],
-        ..HttpConnectionManager::default()
-    }
+        })],
+    })
 }
 
 fn http_filter(name: &str, config: Any) -> HttpFilter {
-    HttpFilter {
+    message!(HttpFilter {
         name: name.to_owned(),
         config_type: Some(http_filter::ConfigType::TypedConfig(config)),
-        ..HttpFilter::default()
-    }
+    })
 }

@@ -18,6 +18,7 @@ mod breakers;
 mod clusters;
 mod endpoints;
 mod listeners;
+mod message;
 mod node;
 mod resource;
 mod routes;

@@ -22,6 +22,8 @@ use envoy_types::{
 };
 use prost::Name;
 
+use super::message::message;
+
 /// The types of resources, in the order in which a proxy needs them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -118,47 +120,46 @@ impl Resource {
 
 /// Fetches over the same stream, with no timeout, so Envoy never uses a listener before its rules arrive.
 pub(super) fn ads() -> Option<ConfigSource> {
-    Some(ConfigSource {
-        config_source_specifier: Some(ConfigSourceSpecifier::Ads(AggregatedConfigSource {})),
+    Some(message!(ConfigSource {
+        config_source_specifier: Some(
+            ConfigSourceSpecifier::Ads(AggregatedConfigSource::default())
+        ),
         resource_api_version: ApiVersion::V3.into(),
         initial_fetch_timeout: duration(Duration::ZERO),
-        ..ConfigSource::default()
-    })
+    }))
 }
 
 pub(super) fn duration(time: Duration) -> Option<protobuf::Duration> {
-    Some(protobuf::Duration {
+    Some(message!(protobuf::Duration {
         seconds: time.as_secs().cast_signed(),
         nanos: time.subsec_nanos().cast_signed(),
-    })
+    }))
 }
 
 pub(super) fn number(value: u32) -> Option<UInt32Value> {
-    Some(UInt32Value { value })
+    Some(message!(UInt32Value { value }))
 }
 
 pub(super) fn socket_address(address: SocketAddr) -> Option<Address> {
-    Some(Address {
-        address: Some(address::Address::SocketAddress(SocketAddress {
+    Some(message!(Address {
+        address: Some(address::Address::SocketAddress(message!(SocketAddress {
             address: address.ip().to_string(),
             port_specifier: Some(PortSpecifier::PortValue(address.port().into())),
-            ..SocketAddress::default()
-        })),
-    })
+        }))),
+    }))
 }
 
 pub(super) fn regex(source: &str) -> RegexMatcher {
-    RegexMatcher {
+    message!(RegexMatcher {
         regex: source.to_owned(),
-        ..RegexMatcher::default()
-    }
+    })
 }
 
 pub(super) fn text_matcher(pattern: MatchPattern) -> StringMatcher {
-    StringMatcher {
+    message!(StringMatcher {
         match_pattern: Some(pattern),
         ignore_case: false,
-    }
+    })
 }
 
 /// Matches the SPIFFE id of a service. The authority signs only ids of its own namespace.

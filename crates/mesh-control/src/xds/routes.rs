@@ -28,6 +28,7 @@ use envoy_types::{
 
 use super::{
     breakers::{self, HTTP_METHODS, OTHER_GRPC_METHODS, OTHER_METHODS},
+    message::message,
     resource::{ClientKind, Kind, Resource, duration, number, regex, text_matcher},
 };
 
@@ -55,7 +56,7 @@ pub(super) fn for_envoy(service: &str, plan: &CallPlan) -> Arc<Resource> {
     };
 
     for (mut matcher, method, name) in grpc_methods(plan) {
-        matcher.grpc = Some(GrpcRouteMatchOptions {});
+        matcher.grpc = Some(GrpcRouteMatchOptions::default());
         add(ClientKind::EnvoyGrpc, matcher, method, name);
     }
     for (matcher, method, breaker) in http_methods(plan) {
@@ -76,10 +77,9 @@ fn grpc_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan
             true => PathSpecifier::Path(format!("/{name}")),
             false => PathSpecifier::SafeRegex(regex(&format!("/[^/]+/{name}"))),
         };
-        let matcher = RouteMatch {
+        let matcher = message!(RouteMatch {
             path_specifier: Some(path),
-            ..RouteMatch::default()
-        };
+        });
         (matcher, *method, name.as_str())
     });
     named.chain([(all_paths(), plan.other, OTHER_GRPC_METHODS)])
@@ -87,9 +87,11 @@ fn grpc_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan
 
 /// The methods with a breaker or settings of their own, and then all others, each with its breaker.
 fn http_methods(plan: &CallPlan) -> impl Iterator<Item = (RouteMatch, MethodPlan, &str)> {
-    let matcher = |pattern| RouteMatch {
-        headers: vec![header_matches(":method", pattern)],
-        ..all_paths()
+    let matcher = |pattern| {
+        message!(RouteMatch {
+            headers: vec![header_matches(":method", pattern)],
+            ..all_paths()
+        })
     };
     let usual = HTTP_METHODS.map(|name| {
         let own = plan.http.iter().find(|(names, _)| names.contains(&name));
@@ -122,18 +124,16 @@ fn of_method(
     } else {
         0
     };
-    let action = RouteAction {
+    let action = message!(RouteAction {
         cluster_specifier: Some(ClusterSpecifier::Cluster(caller.cluster(service))),
         // Envoy's default is 15 s.
         timeout: duration(http_limit.unwrap_or(Duration::ZERO)),
-        max_stream_duration: grpc_limit.map(|limit| MaxStreamDuration {
+        max_stream_duration: grpc_limit.map(|limit| message!(MaxStreamDuration {
             max_stream_duration: duration(limit),
-            ..MaxStreamDuration::default()
-        }),
+        })),
         retry_policy: retries(caller, retries_max),
         hash_policy: Vec::from_iter(plan.hash_key.as_ref().and_then(hash_policy)),
-        ..RouteAction::default()
-    };
+    });
     route(matcher, action)
 }
 
@@ -149,35 +149,36 @@ fn retries(caller: ClientKind, count: u32) -> Option<RetryPolicy> {
         }
     };
 
-    Some(RetryPolicy {
+    Some(message!(RetryPolicy {
         retry_on,
         num_retries: number(count),
         retriable_status_codes: vec![502, 503],
-        retry_host_predicate: vec![RetryHostPredicate {
+        retry_host_predicate: vec![message!(RetryHostPredicate {
             name: "envoy.retry_host_predicates.previous_hosts".to_owned(),
-            config_type: Some(ConfigType::TypedConfig(pack_any(PreviousHostsPredicate {}))),
-        }],
-        rate_limited_retry_back_off: Some(RateLimitedRetryBackOff {
-            reset_headers: vec![ResetHeader {
+            config_type: Some(ConfigType::TypedConfig(pack_any(
+                PreviousHostsPredicate::default()
+            ))),
+        })],
+        rate_limited_retry_back_off: Some(message!(RateLimitedRetryBackOff {
+            reset_headers: vec![message!(ResetHeader {
                 name: "retry-after".to_owned(),
                 format: ResetHeaderFormat::Seconds.into(),
-            }],
+            })],
             max_interval: duration(RETRY_AFTER_MAX),
-        }),
+        })),
         host_selection_retry_max_attempts: PICKS_MAX,
-        ..RetryPolicy::default()
-    })
+    }))
 }
 
 fn hash_policy(key: &HashKey) -> Option<HashPolicy> {
     let header = |name: &str, dropped: Option<&str>| {
-        PolicySpecifier::Header(Header {
+        PolicySpecifier::Header(message!(Header {
             header_name: name.to_owned(),
-            regex_rewrite: dropped.map(|source| RegexMatchAndSubstitute {
+            regex_rewrite: dropped.map(|source| message!(RegexMatchAndSubstitute {
                 pattern: Some(regex(source)),
                 substitution: String::new(),
-            }),
-        })
+            })),
+        }))
     };
 
     let specifier = match key {
@@ -185,48 +186,41 @@ fn hash_policy(key: &HashKey) -> Option<HashPolicy> {
         HashKey::Address => header("x-forwarded-for", Some(",.*")),
         HashKey::Path => header(":path", Some(r"\?.*")),
         HashKey::Header(name) => header(name.as_str(), None),
-        HashKey::Cookie(name) => PolicySpecifier::Cookie(Cookie {
-            name: name.clone(),
-            ..Cookie::default()
-        }),
+        HashKey::Cookie(name) => PolicySpecifier::Cookie(message!(Cookie { name: name.clone() })),
         HashKey::Query(name) => {
-            PolicySpecifier::QueryParameter(QueryParameter { name: name.clone() })
+            PolicySpecifier::QueryParameter(message!(QueryParameter { name: name.clone() }))
         }
     };
 
-    Some(HashPolicy {
+    Some(message!(HashPolicy {
         policy_specifier: Some(specifier),
         terminal: false,
-    })
+    }))
 }
 
 pub(super) fn configuration(name: &str, routes: Vec<Route>) -> Arc<Resource> {
-    let configuration = RouteConfiguration {
+    let configuration = message!(RouteConfiguration {
         name: name.to_owned(),
-        virtual_hosts: vec![VirtualHost {
+        virtual_hosts: vec![message!(VirtualHost {
             name: name.to_owned(),
             domains: vec!["*".to_owned()],
             routes,
-            ..VirtualHost::default()
-        }],
-        ..RouteConfiguration::default()
-    };
+        })],
+    });
     Resource::new(Kind::Routes, name, configuration)
 }
 
 pub(super) fn route(matcher: RouteMatch, action: RouteAction) -> Route {
-    Route {
+    message!(Route {
         r#match: Some(matcher),
         action: Some(Action::Route(action)),
-        ..Route::default()
-    }
+    })
 }
 
 pub(super) fn all_paths() -> RouteMatch {
-    RouteMatch {
+    message!(RouteMatch {
         path_specifier: Some(PathSpecifier::Prefix("/".to_owned())),
-        ..RouteMatch::default()
-    }
+    })
 }
 
 pub(super) fn has_header(name: &str) -> HeaderMatcher {
@@ -241,9 +235,8 @@ pub(super) fn header_matches(name: &str, pattern: MatchPattern) -> HeaderMatcher
 }
 
 fn header(name: &str, specifier: HeaderMatchSpecifier) -> HeaderMatcher {
-    HeaderMatcher {
+    message!(HeaderMatcher {
         name: name.to_owned(),
         header_match_specifier: Some(specifier),
-        ..HeaderMatcher::default()
-    }
+    })
 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use envoy_types::pb::envoy::service::discovery::v3::{DiscoveryRequest, DiscoveryResponse};
 
 use super::{
+    message::message,
     node::shortened,
     resource::{Kind, Resource},
 };
@@ -115,13 +116,12 @@ impl Subscriptions {
 
             self.responses += 1;
             subscription.unanswered = Some(self.responses.to_string());
-            responses.push(DiscoveryResponse {
+            responses.push(message!(DiscoveryResponse {
                 version_info: format!("{version:016x}"),
                 resources: list.iter().map(|it| it.to_any()).collect(),
                 type_url: kind.type_url().to_owned(),
                 nonce: self.responses.to_string(),
-                ..DiscoveryResponse::default()
-            });
+            }));
 
             // Envoy neither uses nor acknowledges a changed cluster until it has its endpoints again.
             if kind == Kind::Clusters

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::{
     endpoints::{Backend, groups},
+    message::message,
     resource::{Kind, Resource},
     subscriptions::Subscriptions,
 };
@@ -77,16 +78,14 @@ fn entries_of_a_split_have_their_weights_whatever_their_size() {
 }
 
 fn request(kind: Kind, names: &[&str], nonce: &str, error: Option<&str>) -> DiscoveryRequest {
-    DiscoveryRequest {
+    message!(DiscoveryRequest {
         type_url: kind.type_url().to_owned(),
         resource_names: names.iter().map(|it| (*it).to_owned()).collect(),
         response_nonce: nonce.to_owned(),
-        error_detail: error.map(|message| Status {
+        error_detail: error.map(|message| message!(Status {
             message: message.to_owned(),
-            ..Status::default()
-        }),
-        ..DiscoveryRequest::default()
-    }
+        })),
+    })
 }
 
 /// The responses as `NONCE:COUNT`, for two clusters with endpoints. The first has these versions.
@@ -94,10 +93,9 @@ fn sent(subscriptions: &mut Subscriptions, clusters: u32, endpoints: u32) -> Vec
     let versions = [(Kind::Endpoints, endpoints), (Kind::Clusters, clusters)];
     let resources = versions.into_iter().flat_map(|(kind, version)| {
         ["a", "b"].map(|name| {
-            let content = Cluster {
+            let content = message!(Cluster {
                 name: format!("{name}{}", if name == "a" { version } else { 0 }),
-                ..Cluster::default()
-            };
+            });
             Resource::new(kind, name, content)
         })
     });

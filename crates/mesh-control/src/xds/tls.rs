@@ -25,6 +25,7 @@ use envoy_types::{
     util::pack_any,
 };
 
+use super::message::message;
 use super::resource::{Kind, Resource, ads, identity_matcher};
 use crate::sidecar::CERTIFICATE_PROVIDER;
 
@@ -33,34 +34,30 @@ pub(super) static SECRETS: LazyLock<[Arc<Resource>; 2]> = LazyLock::new(secrets)
 
 fn secrets() -> [Arc<Resource>; 2] {
     let file = |name: &str| {
-        Some(DataSource {
+        Some(message!(DataSource {
             specifier: Some(Specifier::Filename(format!("./{name}"))),
-            ..DataSource::default()
-        })
+        }))
     };
 
-    let watched_directory = Some(WatchedDirectory {
+    let watched_directory = Some(message!(WatchedDirectory {
         path: ".".to_owned(),
-        ..WatchedDirectory::default()
-    });
-    let identity = secret::Type::TlsCertificate(TlsCertificate {
+    }));
+    let identity = secret::Type::TlsCertificate(message!(TlsCertificate {
         certificate_chain: file(IDENTITY_FILE),
         private_key: file(IDENTITY_FILE),
         watched_directory: watched_directory.clone(),
-        ..TlsCertificate::default()
-    });
+    }));
 
-    let authority = secret::Type::ValidationContext(CertificateValidationContext {
+    let authority = secret::Type::ValidationContext(message!(CertificateValidationContext {
         trusted_ca: file(AUTHORITY_FILE),
         watched_directory,
-        ..CertificateValidationContext::default()
-    });
+    }));
 
     [(IDENTITY_FILE, identity), (AUTHORITY_FILE, authority)].map(|(name, content)| {
-        let secret = Secret {
+        let secret = message!(Secret {
             name: name.to_owned(),
             r#type: Some(content),
-        };
+        });
         Resource::new(Kind::Secrets, name, secret)
     })
 }
@@ -68,83 +65,76 @@ fn secrets() -> [Arc<Resource>; 2] {
 /// For Envoy's listener: accepts all members of the mesh.
 pub(super) fn envoy_server() -> Option<TransportSocket> {
     let any_member = CertificateValidationContext::default();
-    socket(pack_any(DownstreamTlsContext {
+    socket(pack_any(message!(DownstreamTlsContext {
         common_tls_context: envoy_context(any_member, &["h2", "http/1.1"]),
-        require_client_certificate: Some(BoolValue { value: true }),
+        require_client_certificate: Some(message!(BoolValue { value: true })),
         // A resumed session would outlive the certificate of its client.
         session_ticket_keys_type: Some(SessionTicketKeysType::DisableStatelessSessionResumption(
             true,
         )),
         disable_stateful_session_resumption: true,
-        ..DownstreamTlsContext::default()
-    }))
+    })))
 }
 
 /// For Envoy's connections to a service.
 pub(super) fn envoy_client(service: &str, protocol: &str) -> Option<TransportSocket> {
-    let validation = CertificateValidationContext {
-        match_typed_subject_alt_names: vec![SubjectAltNameMatcher {
+    let validation = message!(CertificateValidationContext {
+        match_typed_subject_alt_names: vec![message!(SubjectAltNameMatcher {
             san_type: SanType::Uri.into(),
             matcher: Some(identity_matcher(service)),
-            ..SubjectAltNameMatcher::default()
-        }],
-        ..CertificateValidationContext::default()
-    };
+        })],
+    });
     client(envoy_context(validation, &[protocol]))
 }
 
 /// For gRPC's connections to a service. gRPC has no SDS: its bootstrap file names the files.
 pub(super) fn grpc_client(service: &str) -> Option<TransportSocket> {
-    let files = Some(CertificateProviderPluginInstance {
+    let files = Some(message!(CertificateProviderPluginInstance {
         instance_name: CERTIFICATE_PROVIDER.to_owned(),
-        ..CertificateProviderPluginInstance::default()
-    });
+    }));
     #[expect(deprecated, reason = "gRPC does not read the field that replaces it")]
-    let validation = CertificateValidationContext {
+    let validation = message!(CertificateValidationContext {
         ca_certificate_provider_instance: files.clone(),
         match_subject_alt_names: vec![identity_matcher(service)],
-        ..CertificateValidationContext::default()
-    };
+    });
 
-    client(Some(CommonTlsContext {
+    client(Some(message!(CommonTlsContext {
         tls_certificate_provider_instance: files,
         validation_context_type: Some(ValidationContextType::ValidationContext(validation)),
-        ..CommonTlsContext::default()
-    }))
+    })))
 }
 
 fn envoy_context(
     validation: CertificateValidationContext,
     protocols: &[&str],
 ) -> Option<CommonTlsContext> {
-    let secret = |name: &str| SdsSecretConfig {
-        name: name.to_owned(),
-        sds_config: ads(),
+    let secret = |name: &str| {
+        message!(SdsSecretConfig {
+            name: name.to_owned(),
+            sds_config: ads(),
+        })
     };
-    let combined = CombinedCertificateValidationContext {
+    let combined = message!(CombinedCertificateValidationContext {
         default_validation_context: Some(validation),
         validation_context_sds_secret_config: Some(secret(AUTHORITY_FILE)),
-        ..CombinedCertificateValidationContext::default()
-    };
+    });
 
-    Some(CommonTlsContext {
+    Some(message!(CommonTlsContext {
         tls_certificate_sds_secret_configs: vec![secret(IDENTITY_FILE)],
         validation_context_type: Some(ValidationContextType::CombinedValidationContext(combined)),
         alpn_protocols: protocols.iter().map(|it| (*it).to_owned()).collect(),
-        ..CommonTlsContext::default()
-    })
-}
-
-fn client(common_tls_context: Option<CommonTlsContext>) -> Option<TransportSocket> {
-    socket(pack_any(UpstreamTlsContext {
-        common_tls_context,
-        ..UpstreamTlsContext::default()
     }))
 }
 
+fn client(common_tls_context: Option<CommonTlsContext>) -> Option<TransportSocket> {
+    socket(pack_any(message!(UpstreamTlsContext {
+        common_tls_context,
+    })))
+}
+
 fn socket(context: Any) -> Option<TransportSocket> {
-    Some(TransportSocket {
+    Some(message!(TransportSocket {
         name: "envoy.transport_sockets.tls".to_owned(),
         config_type: Some(ConfigType::TypedConfig(context)),
-    })
+    }))
 }

@@ -23,7 +23,7 @@ pub(super) fn finish(
         Protocol::Http => method_name(context.method()),
         Protocol::Grpc => "",
     };
-    let latency = Some(latency).filter(|_| !context.is_long());
+    let latency = (!context.is_long()).then_some(latency);
     let has_failed = outcome.status >= SERVER_ERROR_MIN;
     if !(has_failed && context.gateway().is_some_and(GatewayRequest::is_excused)) {
         (span.tracer()).count((Kind::Request, method, route), latency, has_failed);

@@ -127,7 +127,8 @@ impl Trace {
 /// Writes two digits for each byte. Every request needs this, and the formatting of the standard
 /// library is slower.
 fn write_hex(bytes: &[u8], digits: &mut [u8]) {
-    for (pair, byte) in digits.chunks_exact_mut(2).zip(bytes) {
+    let (pairs, _odd_digit) = digits.as_chunks_mut::<2>();
+    for (pair, byte) in pairs.iter_mut().zip(bytes) {
         pair[0] = HEX_DIGITS[usize::from(byte >> 4)];
         pair[1] = HEX_DIGITS[usize::from(byte & 15)];
     }

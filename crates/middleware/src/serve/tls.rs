@@ -71,7 +71,7 @@ impl ServerTlsFiles {
         key: &str,
         client_ca: &str,
     ) -> Result<Option<Self>, String> {
-        let path = |text: &str| Some(PathBuf::from(text)).filter(|_| !text.is_empty());
+        let path = |text: &str| (!text.is_empty()).then(|| PathBuf::from(text));
         match (path(certificate), path(key), path(client_ca)) {
             (Some(certificate), Some(key), client_ca) => Ok(Some(Self {
                 certificate,
@@ -201,7 +201,7 @@ fn build_config(
     let client_ca = files.first().and_then(|first| first.client_ca.as_ref());
     let config = match client_ca {
         Some(path) => with_clients(&Trust::read(path)?),
-        None => ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        None => ServerConfig::builder_with_provider(Arc::new(catena_tls::ring_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports both versions of TLS")
             .with_no_client_auth(),

@@ -53,7 +53,7 @@ fn is_exempt(url: &Uri, exceptions: &str) -> bool {
     let matcher = Matcher::builder()
         .https("proxy.invalid")
         .no(format!("localhost,127.0.0.0/8,::1,{exceptions}"))
-        .build();
+        .build_lossy();
     matcher.intercept(url).is_none()
 }
 

@@ -1,7 +1,7 @@
 //! The rules, in virtual time.
 
 use catena_app::module::global_store::Writer;
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

@@ -47,7 +47,7 @@ use futures_util::{
     stream::{BoxStream, SelectAll},
 };
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until},
@@ -164,7 +164,7 @@ impl ServiceWatch {
             synced: false,
             timeout: AdaptiveTimeout::new(REQUEST_TIMEOUT),
             backoff: STORE_BACKOFF,
-            rng: SmallRng::from_os_rng(),
+            rng: rand::make_rng::<SmallRng>(),
         };
         (task, view)
     }

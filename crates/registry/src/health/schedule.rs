@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 use crate::balance::InstanceKey;
 

@@ -14,7 +14,7 @@ use catena_client::{
     request::{self, Operation},
     slow_store::{AdaptiveTimeout, grant_once, new_lease_id},
 };
-use rand::{SeedableRng, rngs::SmallRng};
+use rand::rngs::SmallRng;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
@@ -120,7 +120,7 @@ impl SlotTask {
     }
 
     async fn keep_slot(&mut self) -> std::convert::Infallible {
-        let mut rng = SmallRng::from_os_rng();
+        let mut rng = rand::make_rng::<SmallRng>();
         let mut backoff = STORE_BACKOFF;
         loop {
             match self.try_claim().await {

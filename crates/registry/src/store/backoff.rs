@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use catena_client::Backoff;
-use rand::Rng;
+use rand::RngExt;
 
 /// Together with the signal of the store monitor, this brings 200 registrations back within 5
 /// seconds after an outage.
@@ -15,6 +15,6 @@ pub(crate) const STORE_BACKOFF: Backoff =
 pub(crate) const RETURN_SPREAD: Duration = Duration::from_millis(500);
 
 /// The pause before one waiting task retries after the store has recovered.
-pub(crate) fn return_jitter(rng: &mut impl Rng) -> Duration {
+pub(crate) fn return_jitter(rng: &mut impl RngExt) -> Duration {
     rng.random_range(Duration::ZERO..=RETURN_SPREAD)
 }

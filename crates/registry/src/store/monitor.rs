@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use catena_client::{Error, Kv, cadence, pb::ResponseHeader, request, slow_store::Hedge};
-use rand::{SeedableRng, rngs::SmallRng};
+use rand::rngs::SmallRng;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -142,7 +142,7 @@ fn is_refusal(error: &Error) -> bool {
 
 /// Monitors the store until the future is dropped.
 pub(crate) async fn monitor(kv: Arc<dyn Kv>, key: Bytes, status: watch::Sender<StoreStatus>) {
-    let mut rng = SmallRng::from_os_rng();
+    let mut rng = rand::make_rng::<SmallRng>();
     let mut monitor = Monitor::new(Instant::now());
     let mut backoff = STORE_BACKOFF;
     let mut reads = Hedge::new(move || {

@@ -5,7 +5,7 @@
 //! after a move to etcd. All releases of Catena read the number with or without the sign.
 
 use catena_store::TokenId;
-use rand::{Rng, distr::Alphabetic};
+use rand::{RngExt, distr::Alphabetic};
 
 use super::token_cache::digest;
 

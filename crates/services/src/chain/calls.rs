@@ -155,7 +155,7 @@ pub(crate) async fn send(
     if let Some(call) = call {
         let status = outcome.as_ref().map(Response::status);
         call.finish(match &status {
-            Ok(status) => Some(status.as_str()).filter(|_| !is_result(status.as_u16())),
+            Ok(status) => (!is_result(status.as_u16())).then_some(status.as_str()),
             Err(_) => Some("UNREACHABLE"),
         });
     }

@@ -14,7 +14,7 @@ use catena_data::values;
 use catena_queue::{Options, Queue};
 use catena_server::{Member, Runtime, ServerConfig, Url};
 use framework::free_port;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sqlx::{
     AssertSqlSafe, FromRow, SqlitePool,
     sqlite::{SqliteConnectOptions, SqliteRow},

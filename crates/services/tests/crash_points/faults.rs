@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use catena_queue::{Delivery, Message};
 use parking_lot::{Mutex, MutexGuard};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
 use crate::eventually;

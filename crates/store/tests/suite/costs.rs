@@ -12,7 +12,7 @@ use catena_api::{
     etcd::etcdserverpb::{self as pb, range_request::SortOrder, request_op::Request as Op},
 };
 use catena_store::{DeliveryKind, Options, ReadCost, ReadMeter, Request};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use crate::{requests, test_member::TestMember};
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use catena_util::shorten;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     FinishedSpan, Recorder, SpanContext, SpanKind, Sw8, Tracer,

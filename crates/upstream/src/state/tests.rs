@@ -2,7 +2,7 @@
 
 use std::{thread, time::Duration};
 
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::{
     latencies::{SAMPLES, UPDATE_INTERVAL},

@@ -40,7 +40,7 @@ impl FaultyDisk {
 
     fn step(countdown: &AtomicUsize, kind: io::ErrorKind) -> io::Result<()> {
         let step = |left: usize| Some(left.saturating_sub(usize::from(left < usize::MAX)));
-        match countdown.fetch_update(Ordering::SeqCst, Ordering::SeqCst, step) {
+        match countdown.try_update(Ordering::SeqCst, Ordering::SeqCst, step) {
             Ok(0) => Err(kind.into()),
             _ => Ok(()),
         }

@@ -1,6 +1,6 @@
 module catena/tests/peers/nacos/go
 
-go 1.26
+go 1.27
 
 require github.com/nacos-group/nacos-sdk-go v1.1.5
 

@@ -1,6 +1,6 @@
 module catena/tests/peers/nacos/go2
 
-go 1.26
+go 1.27
 
 require github.com/nacos-group/nacos-sdk-go/v2 v2.3.2
 

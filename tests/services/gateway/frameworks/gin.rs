@@ -4,7 +4,7 @@
 use std::{env, net::SocketAddr};
 
 use catena_app::url_encode;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::Value;
 
 use super::peers::Peers;
@@ -112,16 +112,14 @@ impl Request {
 
 fn json(random: &mut StdRng) -> String {
     let count = random.random_range(0..6);
-    let fields = JSON_FIELDS
-        .choose_multiple(random, count)
-        .map(|(name, values)| {
-            let spellings = [name.to_uppercase(), name.to_lowercase(), (*name).to_owned()];
-            format!(
-                "{:?}:{}",
-                spellings.choose(random).unwrap(),
-                values.choose(random).unwrap()
-            )
-        });
+    let fields = JSON_FIELDS.sample(random, count).map(|(name, values)| {
+        let spellings = [name.to_uppercase(), name.to_lowercase(), (*name).to_owned()];
+        format!(
+            "{:?}:{}",
+            spellings.choose(random).unwrap(),
+            values.choose(random).unwrap()
+        )
+    });
     format!("{{{}}}", Vec::from_iter(fields).join(","))
 }
 

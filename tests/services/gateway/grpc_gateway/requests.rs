@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;
 
 use super::{gateways::Request, outcome::KEY_PREFIX};
@@ -203,7 +203,7 @@ impl Generator {
 
     fn fields(&mut self) -> Vec<(&'static str, Type)> {
         let count = self.rng.random_range(0..6);
-        let fields: Vec<_> = FIELDS.choose_multiple(&mut self.rng, count).collect();
+        let fields: Vec<_> = FIELDS.sample(&mut self.rng, count).collect();
         fields
             .iter()
             .map(|(names, kind)| (self.pick(names), *kind))

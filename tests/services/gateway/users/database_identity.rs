@@ -8,7 +8,7 @@ use catena_client::{Kv, Remote, request};
 use catena_middleware::serve::{ConnectionLimits, serve};
 use framework::{free_port, wait_until};
 use futures_util::future::join_all;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::{TempDir, tempdir};
 use tonic::Code;
 

@@ -3,7 +3,7 @@
 //! | client | needs |
 //! |---|---|
 //! | nacos-sdk-go 1.1.5 | go |
-//! | nacos-client 1.4.8 | java 17, mvn |
+//! | nacos-client 1.4.8 | java 25, mvn |
 //! | nacos-config 2.6.3 | node, npm |
 //!
 //! [`Client`] describes the commands that the programs read.
@@ -130,7 +130,7 @@ pub(crate) fn java() -> io::Result<Tool> {
         let mut javac = Command::new("javac");
         javac.arg("-cp").arg(dir.join("*")).arg("-d").arg(dir);
         javac.arg(&program);
-        run_install_command(javac, "java 17")
+        run_install_command(javac, "java 25")
     })?;
 
     let (classes, libraries) = (dir.display(), dir.join("*"));

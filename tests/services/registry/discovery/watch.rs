@@ -9,7 +9,7 @@ use catena_client::{
 };
 use catena_registry::{Discovery, Layout, Registry, RegistryOptions, ServiceName};
 use futures_util::StreamExt;
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use crate::fixture::{
     Case, Fixture, case, check_ids, instance, next, wait_for_change, wait_for_ids,

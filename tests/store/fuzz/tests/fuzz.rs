@@ -14,7 +14,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 /// Number of randomly changed inputs for each target.
 const RANDOM_INPUTS: usize = 10_000;

@@ -6,7 +6,7 @@ use std::{fs, time::Duration};
 use anyhow::Result;
 use catena_api::etcd::etcdserverpb as pb;
 use framework::{Member, wait_until};
-use rand::Rng;
+use rand::RngExt;
 use serde_json::json;
 
 use super::{Fault, fault};

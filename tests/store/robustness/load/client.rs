@@ -16,7 +16,7 @@ use checker::{
 };
 use framework::Client;
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{sleep, timeout};
 
 use super::{

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use checker::history::{Filter, Recorder, WatchArgs};
 use framework::wait_until;
 use parking_lot::Mutex;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use tokio::{task::JoinHandle, time::timeout};
 
 use super::{

@@ -13,7 +13,7 @@ use anyhow::Result;
 use catena_api::{Event, etcd::etcdserverpb as pb};
 use checker::history::{Change, ChangeKind, Pair, Scope, Watch, WatchArgs, WatchEvent};
 use framework::WatchStream;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{client::LoadContext, endpoints::Endpoint};

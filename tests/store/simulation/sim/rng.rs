@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use catena_runtime::Random;
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// A random number generator. Clones share one sequence.
 #[derive(Clone)]

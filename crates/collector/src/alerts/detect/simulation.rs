@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use catena_exporter::{Figures, Instance, Kind, Metric, Report, SeriesKey};
 use catena_telemetry::trace::latency_bucket;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{detector::Detector, objectives::Objectives};
 use crate::{

@@ -1,6 +1,6 @@
 //! Faults and healthy load in a [`Simulation`].
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     clock::LONGEST,

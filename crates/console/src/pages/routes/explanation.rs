@@ -2,7 +2,7 @@
 
 use catena_gateway::routing::survey::{Explanation, Outcome, Survey, describe_request};
 use catena_middleware::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::list::state;
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     view::{Tone, badge, field, problem, table},
 };
 
-pub(super) async fn card(params: &Params, survey: &Result<Survey>) -> Markup {
+pub(super) async fn card(params: &Params, survey: &Result<Survey>) -> Html {
     let explanation = match survey {
         _ if params.text("url").is_empty() => None,
         Ok(survey) => Some(part(explain(params, survey)).await),
@@ -59,7 +59,7 @@ async fn explain(params: &Params, survey: &Survey) -> Result<Explanation> {
     Ok(survey.explain(request.map_err(invalid)?).await)
 }
 
-fn show(explanation: &Explanation) -> Markup {
+fn show(explanation: &Explanation) -> Html {
     let tone = match explanation.outcome {
         Outcome::Served(_) => Tone::Good,
         Outcome::Refused { .. } | Outcome::Fails(_) => Tone::Bad,

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use catena_collector::ProcessReport;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::{
     language::t,
     secrets::hide,
     sources::routes::{Limit, POLICIES, Rule, list, text},
-    view::{Tone, badge, table},
+    view::{Tone, badge, is_empty, table},
 };
 
 /// The metrics of all running gateways, by their name and their policy.
@@ -46,7 +46,7 @@ impl<'a> Metrics<'a> {
     }
 }
 
-fn count_cell(count: Option<f64>, is_failure: bool) -> Markup {
+fn count_cell(count: Option<f64>, is_failure: bool) -> Html {
     html! {
         @match count {
             Some(count) => td.number.failed[is_failure && count > 0.0] { (count) },
@@ -56,7 +56,7 @@ fn count_cell(count: Option<f64>, is_failure: bool) -> Markup {
 }
 
 /// A policy has a row for each limit, and one for its pool.
-pub(super) fn policies(settings: &Value, processes: &[ProcessReport]) -> Markup {
+pub(super) fn policies(settings: &Value, processes: &[ProcessReport]) -> Html {
     let metrics = Metrics::of(processes);
     let rows = html! {
         @for policy in Rule::all(settings, POLICIES) {
@@ -104,7 +104,7 @@ pub(super) fn policies(settings: &Value, processes: &[ProcessReport]) -> Markup 
         .map(text);
     html! {
         (table(&titles, &rows))
-        @if !rows.0.is_empty() {
+        @if !is_empty(&rows) {
             p.muted { (t("Totals of all running gateways since they started.", "所有运行中网关自启动以来的合计。")) }
         }
         @if sheds.is_some_and(|it| catena_text::boolean(&it).unwrap_or(false)) {
@@ -113,7 +113,7 @@ pub(super) fn policies(settings: &Value, processes: &[ProcessReport]) -> Markup 
     }
 }
 
-fn limit_title(limit: &Limit) -> Markup {
+fn limit_title(limit: &Limit) -> Html {
     html! {
         b { (hide(&limit.rate)) } " "
         @match &*limit.by {

@@ -6,7 +6,7 @@ use catena_collector::topology::{Node, Summary};
 use catena_gateway::routing::survey::{RouteState, RouteSummary, Survey};
 use catena_middleware::path::HostPatterns;
 use catena_util::task::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::Console,
@@ -95,9 +95,9 @@ pub(in crate::pages) async fn to_service(
     user: &User,
     name: &str,
     gateway: Option<&Node>,
-) -> Markup {
+) -> Html {
     let Ok(values) = console.store.values(user) else {
-        return Markup::default();
+        return Html::default();
     };
     let settings = settings(values).await.unwrap_or_default();
     let all = Rule::all(&settings, ROUTES);
@@ -106,7 +106,7 @@ pub(in crate::pages) async fn to_service(
     entries.retain(|entry| entry.route.leads_to(name));
     entries.truncate(ROUTES_OF_SERVICE_MAX);
     if entries.is_empty() {
-        return Markup::default();
+        return Html::default();
     }
 
     let survey = part(console.surveyor.survey(values, &[])).await;
@@ -119,7 +119,7 @@ pub(in crate::pages) async fn to_service(
     }
 }
 
-pub(super) async fn by_host(entries: &[Entry<'_>], survey: Option<&Survey>) -> Markup {
+pub(super) async fn by_host(entries: &[Entry<'_>], survey: Option<&Survey>) -> Html {
     let mut lookups = Vec::new();
     for entry in entries {
         let summary = async move { Ok(summarize(entry, survey).await) };
@@ -166,7 +166,7 @@ async fn summarize(entry: &Entry<'_>, survey: Option<&Survey>) -> Option<RouteSu
 }
 
 /// A route has a row for each method that has requests.
-fn rows(entry: &Entry<'_>, summary: Option<&RouteSummary>) -> Markup {
+fn rows(entry: &Entry<'_>, summary: Option<&RouteSummary>) -> Html {
     let Entry { route, figures, .. } = entry;
     let idle = format!(
         "{} {}",
@@ -204,7 +204,7 @@ fn rows(entry: &Entry<'_>, summary: Option<&RouteSummary>) -> Markup {
 }
 
 /// `is_failing` is whether all recent requests have failed.
-pub(super) fn state(state: Option<&RouteState>, is_failing: bool) -> Markup {
+pub(super) fn state(state: Option<&RouteState>, is_failing: bool) -> Html {
     let (tone, name) = match state {
         Some(RouteState::Serving) if is_failing => (Tone::Bad, t("failing", "请求失败")),
         Some(RouteState::Serving) => (Tone::Good, t("serving", "服务中")),
@@ -223,7 +223,7 @@ pub(super) fn charts(route: &str) -> String {
     )
 }
 
-pub(in crate::pages) fn target(route: &Rule<'_>) -> Markup {
+pub(in crate::pages) fn target(route: &Rule<'_>) -> Html {
     let services = route.services();
     let total = services.iter().map(|it| it.weight).sum::<Option<u64>>();
     let options = [

@@ -6,7 +6,7 @@ use catena_collector::topology::Topology;
 use catena_config::SHARED;
 use catena_gateway::routing::survey::Survey;
 use catena_middleware::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     explanation, limits,
@@ -102,14 +102,14 @@ fn figures(topology: &Topology) -> Figures {
 }
 
 /// The sites in maintenance, and the rules that cover less than they seem to.
-fn notices(survey: &Survey) -> Markup {
+fn notices(survey: &Survey) -> Html {
     let closed = survey.closed_sites().into_iter();
     let closed = closed.map(|hosts| format!("{}{hosts}", t("In maintenance: ", "维护中：")));
     html! { @for text in closed.chain(survey.warnings()).take(WARNINGS_SHOWN) { (notice(&hide(&text))) } }
 }
 
 /// Links to the documents that have a list.
-fn sources(documents: &[Current], pointer: &str) -> Markup {
+fn sources(documents: &[Current], pointer: &str) -> Html {
     let holders = documents
         .iter()
         .filter(|it| it.tree().pointer(pointer).is_some());
@@ -117,7 +117,7 @@ fn sources(documents: &[Current], pointer: &str) -> Markup {
 }
 
 /// The figures of built-in routes, and of requests without a route.
-fn others(entries: &[Entry<'_>], figures: &Figures) -> Markup {
+fn others(entries: &[Entry<'_>], figures: &Figures) -> Html {
     let configured = HashSet::<_>::from_iter(entries.iter().flat_map(Entry::figure_names));
     let rows = html! {
         @for (name, summary) in figures.iter().filter(|(name, _)| !configured.contains(name)) {
@@ -127,14 +127,14 @@ fn others(entries: &[Entry<'_>], figures: &Figures) -> Markup {
     table(&figure_titles(&[t("Route", "路由")], &[]), &rows)
 }
 
-fn requests_fields() -> Markup {
+fn requests_fields() -> Html {
     html! {
         (field(t("Path", "路径"), "path", "", "/shop/{*rest}"))
         (field(t("Methods (optional)", "方法（可选）"), "methods", "", "GET, POST"))
     }
 }
 
-fn route_form() -> Markup {
+fn route_form() -> Html {
     html! {
         form.row.add #new-route method="post" action="preview" {
             (requests_fields())
@@ -147,7 +147,7 @@ fn route_form() -> Markup {
     }
 }
 
-fn limit_form() -> Markup {
+fn limit_form() -> Html {
     let by = [
         ("", t("each address", "每个地址")),
         ("user", t("each user", "每个用户")),

@@ -67,7 +67,7 @@ impl Window {
 mod tests {
     use std::collections::BTreeMap;
 
-    use rand::{Rng, SeedableRng, rngs::SmallRng};
+    use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
     use super::*;
 

@@ -10,7 +10,7 @@ use catena_middleware::{
 };
 use catena_registry::{Scheme, ServiceName, balance::Split, channel::ReplayableBody};
 use http::{Request, Response};
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 
 use super::UpstreamClient;
 use crate::routing::settings::{Address, WeightedService};
@@ -123,7 +123,7 @@ impl Destination {
 }
 
 /// Removes an item at random, in proportion to the weights. Items with weight 0 come last.
-fn take_by_weight<T>(items: &mut Vec<(T, u64)>, rng: &mut impl Rng) -> Option<T> {
+fn take_by_weight<T>(items: &mut Vec<(T, u64)>, rng: &mut impl RngExt) -> Option<T> {
     let indexes: Vec<usize> = (0..items.len()).collect();
     let chosen = indexes.choose_weighted(rng, |index| items[*index].1).ok();
     let (item, _weight) = items.remove(*chosen.or(indexes.first())?);

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 use super::{Fallback, Selection, has_labels, subset, zone};
 use crate::balance::{

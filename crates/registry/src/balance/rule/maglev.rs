@@ -6,7 +6,7 @@
 //! number of entries, give or take one, so keys are spread more evenly than on a ring. In return,
 //! removing an instance also moves a few keys of others.
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 use super::View;
 use crate::balance::{hash, state::InstanceState};

@@ -24,7 +24,7 @@ mod weighted_round_robin;
 
 use std::time::Duration;
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 use self::{
     maglev::Maglev, p2c::P2c, random::Random, ring_hash::RingHash, round_robin::RoundRobin,

@@ -1,6 +1,6 @@
 //! Picks at random, by weight.
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 use super::View;
 use crate::balance::state::InstanceState;

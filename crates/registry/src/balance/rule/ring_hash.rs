@@ -5,7 +5,7 @@
 //! its fair share of the running calls is skipped, so the calls of a very popular key spill over to
 //! the next instances. Removing an instance moves only its own keys.
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 use super::View;
 use crate::balance::{

@@ -4,7 +4,7 @@
 
 use std::{cell::Cell, collections::BTreeMap, time::Duration};
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 /// Which project's balancer to model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -30,7 +30,6 @@ use tokio_rustls::{
     TlsAcceptor,
     rustls::{
         RootCertStore, ServerConfig,
-        crypto::ring,
         pki_types::PrivateKeyDer,
         server::{NoClientAuth, WebPkiClientVerifier, danger::ClientCertVerifier},
     },
@@ -103,7 +102,7 @@ impl Authority {
     fn verifier(&self) -> Arc<dyn ClientCertVerifier> {
         let mut roots = RootCertStore::empty();
         roots.add(self.certificate.der().clone()).unwrap();
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(catena_tls::ring_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
         verifier.build().unwrap()
     }
@@ -130,7 +129,7 @@ impl TlsServer {
     ) -> Self {
         let (certificate, key) = authority.sign(names);
         let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut config = ServerConfig::builder_with_provider(Arc::new(catena_tls::ring_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_client_cert_verifier(verifier)

@@ -9,7 +9,7 @@ use catena_client::{
     pb::LeaseTimeToLiveRequest,
     slow_store::{AdaptiveTimeout, grant_once, new_lease_id},
 };
-use rand::{SeedableRng, rngs::SmallRng};
+use rand::rngs::SmallRng;
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::{Instant, sleep_until},
@@ -130,7 +130,7 @@ impl RegistrationTask {
             was_registered: false,
             timeout: AdaptiveTimeout::new(STEP_TIMEOUT),
             backoff: STORE_BACKOFF,
-            rng: SmallRng::from_os_rng(),
+            rng: rand::make_rng::<SmallRng>(),
         };
         (task, states)
     }

@@ -11,7 +11,7 @@ use catena_client::{
     request,
 };
 use framework::fake_store::{Availability, FakeStore};
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tokio::time::sleep;
 
 use super::outage::registry;

@@ -113,7 +113,7 @@ mod tests {
             ("hello", "expected value"),
             ("{\"room\":\"a\"} {}", "trailing characters"),
             ("{\"rooom\":\"a\"}", "rooom"),
-            ("{\"seq\":-1}", "out of range"),
+            ("{\"seq\":-1}", "too small"),
             ("[]", "map"),
         ] {
             let error = parse(text).unwrap_err();

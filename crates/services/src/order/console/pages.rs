@@ -9,7 +9,7 @@ use catena_console::section::{
 use catena_middleware::Result;
 use catena_queue::{Delivery, dead_letters};
 use catena_util::task::try_join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     chain::{Chain, Group},
@@ -83,7 +83,7 @@ pub(super) async fn list(chain: Chain<'_>, user: &User, params: &Params) -> Resu
     Ok(Page::new(t("Orders and queue", "订单与队列"), content))
 }
 
-fn runs_table(runs: &[Run]) -> Markup {
+fn runs_table(runs: &[Run]) -> Html {
     let rows = html! {
         @for run in runs {
             tr {
@@ -148,7 +148,7 @@ fn state_name(state: State) -> &'static str {
     t(state.as_str_name(), chinese)
 }
 
-fn state_badge(state: State) -> Markup {
+fn state_badge(state: State) -> Html {
     let tone = match state {
         State::Confirmed => Tone::Good,
         State::Manual => Tone::Bad,
@@ -162,7 +162,7 @@ fn money(cents: i64) -> String {
     format!("{}.{:02}", cents / 100, cents % 100)
 }
 
-pub(super) fn orders_table(orders: &[Order]) -> Markup {
+pub(super) fn orders_table(orders: &[Order]) -> Html {
     let rows = html! {
         @for order in orders {
             tr data-key=(order.id) {
@@ -187,7 +187,7 @@ pub(super) fn orders_table(orders: &[Order]) -> Markup {
     )
 }
 
-fn groups_table(groups: &[Group]) -> Markup {
+fn groups_table(groups: &[Group]) -> Html {
     let rows = html! {
         @for group in groups {
             tr {
@@ -214,7 +214,7 @@ fn groups_table(groups: &[Group]) -> Markup {
     )
 }
 
-pub(super) fn timeline(order: &Order) -> Markup {
+pub(super) fn timeline(order: &Order) -> Html {
     let start = order.history.first().map_or(0, time_ms);
     html! {
         ol.timeline {
@@ -248,7 +248,7 @@ pub(super) async fn one(chain: Chain<'_>, user: &User, params: &Params) -> Resul
             (card(t("Timeline", "时间线"), &html! { (timeline(&order)) (buttons(user, actions, &[("id", &id)])) }))
             (card(&format!("{} · {}", order.user, money(order.total_cents)), &table(&["SKU", t("#Quantity", "#数量"), t("#Price", "#单价")], &items)))
         }
-        (try_card(t("Traces", "链路"), &traces, Markup::clone))
+        (try_card(t("Traces", "链路"), &traces, Html::clone))
     };
     Ok(Page::new(&format!("{} {id}", t("Order", "订单")), content))
 }
@@ -269,7 +269,7 @@ pub(super) async fn dead(chain: Chain<'_>, user: &User, params: &Params) -> Resu
     ))
 }
 
-pub(super) fn letters(letters: &[Delivery], user: &User) -> Markup {
+pub(super) fn letters(letters: &[Delivery], user: &User) -> Html {
     let rows = html! {
         @for Delivery { message, .. } in letters {
             tr {

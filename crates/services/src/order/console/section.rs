@@ -3,7 +3,7 @@
 use catena_app::App;
 use catena_console::section::{Action, Console, Page, Params, Plan, Section, User, card, t};
 use catena_middleware::Result;
-use maud::Markup;
+use maud::Html;
 
 use super::{
     chain::{Chain, Connections},
@@ -74,7 +74,7 @@ impl Section for OrderSection {
         Some(t("order", "订单"))
     }
 
-    async fn search(&self, console: &Console, text: &str) -> Option<Markup> {
+    async fn search(&self, console: &Console, text: &str) -> Option<Html> {
         text.parse::<u64>().ok()?;
         let order = self.chain(console).order(text).await.ok()?;
         Some(card(t("Orders", "订单"), &pages::orders_table(&[order])))

@@ -1,6 +1,6 @@
 //! Records in the blocks of redb: their contents, and the space that they take.
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::fixture::{Model, TestDir, delete, pairs_between, put};
 use crate::{

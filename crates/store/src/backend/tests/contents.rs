@@ -1,7 +1,7 @@
 //! Reads, writes, views and sizes.
 
 use bytes::Bytes;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::fixture::{Model, RandomBatches, TestDir, delete, open_at, pairs, pairs_between, put};
 use crate::backend::{Backend, Bucket, Engine, Visit};

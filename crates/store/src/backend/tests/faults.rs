@@ -42,7 +42,7 @@ impl FailingDisk {
         let take = |left: usize| left.checked_sub(1);
         match self
             .left
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, take)
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, take)
         {
             Ok(_) => Ok(()),
             Err(_) => Err(io::ErrorKind::StorageFull.into()),

@@ -1,6 +1,6 @@
 module catena/tests/alerts/shop
 
-go 1.26
+go 1.27
 
 require (
 	go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp v0.68.0

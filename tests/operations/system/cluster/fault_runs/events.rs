@@ -1,6 +1,6 @@
 //! [`Event`]: what happens to the cluster, and which events are possible.
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 
 use super::model::{Host, Model, ORDERS_HOST};
 

@@ -1,6 +1,6 @@
 //! The watches of a run.
 
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::store::{Store, inside};
 use crate::history::{Change, ChangeKind, Filter, Recorder, Scope, Watch, WatchArgs, WatchEvent};

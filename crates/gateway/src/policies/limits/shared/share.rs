@@ -24,7 +24,7 @@ pub(super) fn share(rate: f64, own: f64, total: f64, gateways: usize) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use rand::{Rng, SeedableRng, rngs::SmallRng};
+    use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
     use super::*;
 
