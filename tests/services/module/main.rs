@@ -78,7 +78,7 @@ async fn dev() -> Result<()> {
     let line =
         format!("dev --client-port={store} --peer-port={peer} --http-port={gateway} --grpc-port=0");
     let dev = catena.spawn(&words(&line))?;
-    dev.wait_for_output("notes.Notes").await?;
+    dev.wait_for_output("catena.notes.Notes").await?;
     wait_for_note(gateway, "Ann").await?;
     let document = http_get(&format!("127.0.0.1:{gateway}"), "/openapi.json")
         .await?
@@ -101,7 +101,7 @@ async fn dev() -> Result<()> {
         ("config explain --live", "notes/a.yaml version 1"),
         ("ctl notes namespace --namespace=test", "notes of test"),
         ("ctl svc ls notes", "grpc://127.0.0.1:"),
-        ("routes --path=/notes/tea", "notes.Notes/Read"),
+        ("routes --path=/notes/tea", "catena.notes.Notes/Read"),
         ("run --help", "--notes-signature"),
     ] {
         let output = catena.run(&words(line))?.ok()?;
@@ -278,8 +278,8 @@ async fn access_rule() -> Result<()> {
     let init = format!("ctl auth init {}", file.display());
     catena.run(&words(&init))?.ok()?;
 
-    let public =
-        fs::read_to_string(&file)? + "  access:\n    - { path: /notes.Notes/Read, public: true }\n";
+    let public = fs::read_to_string(&file)?
+        + "  access:\n    - { path: /catena.notes.Notes/Read, public: true }\n";
     let rule = "    - { path: '/notes/{topic}', scopes: [admin] }\n";
     fs::write(&file, public.clone() + rule)?;
 
@@ -291,12 +291,12 @@ async fn access_rule() -> Result<()> {
         file.display()
     );
     let run = catena.spawn(&words(&line))?;
-    run.wait_for_output("notes.Notes").await?;
+    run.wait_for_output("catena.notes.Notes").await?;
 
     let wait_for = async |needs_token: bool| {
         wait_until("the rules apply", STEP_TIMEOUT, async || {
             let address = format!("127.0.0.1:{notes}");
-            let response = http_request(&address, "POST", "/notes.Notes/Read", "{}").await;
+            let response = http_request(&address, "POST", "/catena.notes.Notes/Read", "{}").await;
             ((response.ok()?.status == 401) == needs_token).then_some(())
         })
         .await

@@ -35,7 +35,7 @@ pub(super) struct Note {
 pub(super) struct NotesServer(pub(super) Arc<dyn Fn(Note) -> Note + Send + Sync>);
 
 impl tonic::server::NamedService for NotesServer {
-    const NAME: &'static str = "notes.Notes";
+    const NAME: &'static str = "catena.notes.Notes";
 }
 
 impl tower::Service<http::Request<Body>> for NotesServer {

@@ -32,7 +32,7 @@ impl Module for NotesModule {
     }
 
     fn serves(&self) -> &'static str {
-        "notes.Notes"
+        "catena.notes.Notes"
     }
 
     fn settings(&self) -> Vec<Key> {
@@ -45,7 +45,7 @@ impl Module for NotesModule {
     }
 
     fn grpc_services(&self) -> &'static [&'static str] {
-        &["notes.Notes"]
+        &["catena.notes.Notes"]
     }
 
     fn routes(&self) -> Option<&'static Routes> {
