@@ -54,7 +54,7 @@ pub(crate) fn origin(prebuilt: Option<PathBuf>) -> Result<Origin> {
 fn profile_of_folder(program: &Path) -> Option<&str> {
     let folder = program.parent()?;
     let name = folder.file_name()?.to_str()?;
-    folder.join("deps").is_dir().then_some(name)
+    folder.join("build").is_dir().then_some(name)
 }
 
 /// Cargo records an installation as `"catena 0.6.0 (git+URL#COMMIT)" = ["catena"]`.

@@ -16,9 +16,9 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::mutant::Mutant;
 
-/// Name prefixes of the compiled crates of the workspace, which differ between the original tree
-/// and the copy.
-const WORKSPACE_CRATES: [&str; 4] = ["catena", "libcatena", "framework", "libframework"];
+/// The names of the workspace's packages begin like this. Their builds differ between the original
+/// tree and the copy.
+const WORKSPACE_PREFIX: &str = "catena";
 
 /// The copy.
 pub(crate) struct Tree {
@@ -130,23 +130,17 @@ impl Tree {
     /// so links are safe. Files that are changed in place are copied, and so are all files if links
     /// are not supported.
     fn link_libraries(&self, from: &Path) -> Result<()> {
-        let to = self.target.join("debug");
-        for folder in ["deps", "build", ".fingerprint"] {
-            fs::create_dir_all(to.join(folder))?;
-            let Ok(entries) = fs::read_dir(from.join(folder)) else {
-                continue;
-            };
+        let to = self.target.join("debug/build");
+        fs::create_dir_all(&to)?;
+        let Ok(packages) = fs::read_dir(from.join("build")) else {
+            return Ok(());
+        };
 
-            for entry in entries {
-                let name = entry?.file_name();
-                let text = name.to_string_lossy();
-                if !WORKSPACE_CRATES
-                    .iter()
-                    .any(|prefix| text.starts_with(prefix))
-                {
-                    let (from, to) = (from.join(folder), to.join(folder));
-                    link_or_copy(&from.join(&name), &to.join(&name))?;
-                }
+        for package in packages {
+            let package = package?;
+            let name = package.file_name();
+            if !name.to_string_lossy().starts_with(WORKSPACE_PREFIX) {
+                link_or_copy(&package.path(), &to.join(&name))?;
             }
         }
         Ok(())
