@@ -25,8 +25,9 @@ pub(super) const PYTHON_SDK: &str = "opentelemetry-sdk==1.46.2 opentelemetry-api
     protobuf==7.37.1 requests==2.34.2 certifi==2026.10.19.post1 charset-normalizer==3.5.3 idna==3.22 urllib3==2.8.1 \
     typing-extensions==4.16.0";
 
-/// Its newest wheel is for Python 3.13. The test runs only the executable in it, which needs no Python.
-const ROTEL: &str = "rotel==0.0.1a15 --python-version=3.13 --only-binary=:all:";
+/// It has no wheel after Python 3.13. The test runs only the executable in it, which then links Debian's
+/// libpython3.11.
+const ROTEL: &str = "rotel==0.0.1a15 --python-version=3.11 --only-binary=:all:";
 
 /// rotel passes its spans on to the collector of a second system, which has no other source.
 async fn another_collector_gets_the_same_traces(chain: &mut Chain) -> Result<()> {
