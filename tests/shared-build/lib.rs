@@ -7,3 +7,11 @@
 //! This crate is a default member of the workspace, and asks for the same features in its ordinary
 //! dependencies. `cargo install` and `cargo build -p catena` do not select it, so the program that
 //! users install does not get them.
+
+// Without these lines, cargo would report the dependencies as unused.
+use goldenscript as _;
+use openraft_rt_sim as _;
+use proptest as _;
+use protox as _;
+use sqlx as _;
+use tokio as _;

@@ -120,18 +120,18 @@ async fn watch_survives_failure_of_each_member(target: Target) -> Result<()> {
     let (mut cluster, kv) = start(target, 3).await?;
     let mut watcher = kv.watch(request::watch_prefix("n/")).await?;
     let mut written = 0;
-    for index in 0..3 {
+    for (index, member) in cluster.members.iter_mut().enumerate() {
         // Alternates between a kill and an orderly stop.
         match index % 2 {
-            0 => cluster.members[index].kill()?,
-            _ => cluster.members[index].stop()?,
+            0 => member.kill()?,
+            _ => member.stop()?,
         }
         for _ in 0..5 {
             put_once(kv.as_ref(), written).await?;
             written += 1;
         }
-        cluster.members[index].start()?;
-        cluster.members[index].ready().await?;
+        member.start()?;
+        member.ready().await?;
     }
 
     let expected: Vec<_> = (0..written).map(|n| n.to_string()).collect();
@@ -216,7 +216,7 @@ async fn fragmented_events_are_reassembled(target: Target) -> Result<()> {
     };
 
     let mut watcher = kv.watch(watch).await?;
-    for byte in [b'a', b'b'] {
+    for byte in *b"ab" {
         let put = |n| request::put(format!("f/{n:03}"), vec![byte; VALUE_BYTES]).op();
         kv.txn(pb::TxnRequest {
             success: (0..KEYS).map(put).collect(),

@@ -178,8 +178,8 @@ async fn lost_quorum_is_reported(f: &mut Fixture<'_>) -> Result<()> {
         "{output}"
     );
 
-    for index in 0..2 {
-        f.cluster.members[index].kill()?;
+    for member in &mut f.cluster.members[..2] {
+        member.kill()?;
     }
 
     let output = catena()?.run(&healthy_args)?.err()?;
