@@ -23,7 +23,7 @@ const SHORT: usize = 6;
 const QUOTA_MS: u64 = 6_000;
 /// The size of the quota. A member without peers needs so little CPU time in an optimised build
 /// that it would not use up the larger quota.
-const QUOTA_PERCENT: u64 = 20;
+const QUOTA_PERCENT: u64 = 8;
 const QUOTA_PERCENT_ALONE: u64 = 4;
 
 /// Suspends the leader for longer than an election, so that it resumes as a leader that was
