@@ -53,7 +53,7 @@ async fn open(gateway: &TestGateway, path: &str, key: &str) -> (String, TcpStrea
     (status.into_owned(), stream)
 }
 
-/// G16.
+/// G15.
 #[tokio::test]
 async fn streams_and_websockets_count_until_their_clients_leave() {
     for (path, accepted) in [("/events", "200"), ("/socket", "101")] {

@@ -5,16 +5,10 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use catena_app::module::Setting;
 
-use super::{
-    SettingValues,
-    flags::{SERVICES, STATE_DIR},
-};
+use super::{SettingValues, flags::STATE_DIR};
 
 /// The data directory of an embedded member, within the directory.
 const MEMBER_DATA: &str = "data";
-
-/// The default `--cache-file` of a gateway, within the directory.
-const GATEWAY_CACHE: &str = "gateway-cache.json";
 
 /// Moves the relative paths of data into the directory, if it is set.
 pub(super) fn apply(settings: &mut SettingValues) -> Result<()> {
@@ -22,13 +16,6 @@ pub(super) fn apply(settings: &mut SettingValues) -> Result<()> {
         return Ok(());
     };
     ensure!(!given.text.is_empty(), given.invalid("it is empty"));
-
-    // Without its last documents, a gateway that restarts during an outage would serve nothing.
-    let runs_gateway =
-        catena_text::list(settings.values.text(SERVICES.name)).any(|name| name == "gateway");
-    if runs_gateway {
-        settings.values.set_default("cache-file", GATEWAY_CACHE);
-    }
 
     let dir = Path::new(&given.text);
     let all: Vec<Setting> = settings.values.iter().cloned().collect();

@@ -258,21 +258,6 @@ fn relative_paths_of_data_begin_in_the_state_directory() {
     assert_eq!(member(&values).data_dir, Path::new("/state/data"));
 }
 
-/// G15.
-#[test]
-fn gateway_with_a_state_directory_has_a_cache_file() {
-    for (line, file) in [
-        ("gateway --state-dir /state", "/state/gateway-cache.json"),
-        ("gateway --state-dir /state --cache-file own", "/state/own"),
-        ("gateway --state-dir /state --cache-file=", ""),
-        ("gateway", ""),
-        ("user --state-dir /state", ""),
-    ] {
-        let values = read(line, "", &[]).unwrap();
-        assert_eq!(values.values.text("cache-file"), file, "{line}");
-    }
-}
-
 #[test]
 fn every_list_takes_repeated_flags_and_a_single_value() {
     let all = all_settings();
