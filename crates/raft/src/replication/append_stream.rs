@@ -83,6 +83,16 @@ where
     Box::pin(answers)
 }
 
+/// Whether a request has no entries, although the leader has committed some after the request's
+/// position. Such a request must be the last of its pipeline.
+///
+/// When a member returns with an old disk, openraft starts its replication anew, and may purge the entries
+/// that the previous pipeline still wants to send. That pipeline then repeats an empty request for ever,
+/// because openraft notices the new start only between pipelines, or when all entries are sent.
+fn omits_committed_entries<C: TypeConfig>(request: &AppendEntriesRequest<C>) -> bool {
+    request.entries.is_empty() && request.leader_commit > request.prev_log_id
+}
+
 /// Requests that openraft sends over the stream, and their answers. openraft ends a pipeline
 /// whenever it has nothing to send. The stream itself stays open for the next pipeline.
 struct AppendPipeline<'s, S> {
@@ -126,6 +136,11 @@ impl<S> AppendPipeline<'_, S> {
             let now = self.factory.runtime.clock.now();
             let frame = match event {
                 Event::Answered(answer) => return Some(self.answered(answer)),
+                Event::Request(Some(request)) if omits_committed_entries(&request) => {
+                    self.input = None;
+                    let _has_an_older_commit = self.deferred_commit.flush(now);
+                    Some(wire::append_request(&request))
+                }
                 Event::Request(Some(request)) => {
                     let frame = wire::append_request(&request);
                     self.deferred_commit

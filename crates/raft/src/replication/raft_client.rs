@@ -304,7 +304,7 @@ impl<C: TypeConfig> RaftNetworkV2<C> for RaftClient {
 
 #[cfg(test)]
 mod tests {
-    use tokio::sync::oneshot;
+    use tokio::sync::{mpsc, oneshot};
 
     use super::*;
     use crate::types::TokioTypeConfig;
@@ -378,6 +378,40 @@ mod tests {
             after_reset.is_none(),
             "a late conflict counts: {after_reset:?}"
         );
+    }
+
+    #[tokio::test]
+    async fn pipeline_ends_when_its_entries_are_purged() {
+        let (tx, mut sent) = mpsc::channel(catena_runtime::STREAM_FRAMES_MAX);
+        let (answers, rx) = mpsc::channel(1);
+        let mut client = heartbeat_client(SlowNetwork(Mutex::new(None)));
+        client.append_stream = Some(Duplex { tx, rx });
+
+        let empty_request = AppendEntriesRequest::<TokioTypeConfig> {
+            vote: Vote::new_committed(7, 1),
+            prev_log_id: Some(wire::log_id(7, 9)),
+            entries: Vec::new(),
+            leader_commit: Some(wire::log_id(7, 50)),
+        };
+        // openraft pauses before each such request.
+        let requests = futures_util::stream::repeat(empty_request)
+            .take(3)
+            .then(async |request| {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+                request
+            });
+        let pipeline = append_stream::stream(&mut client, Box::pin(requests));
+        let follower = async {
+            while sent.recv().await.is_some() {
+                let matched = wire::encode_message(&AppendResponse::Matched(None));
+                answers.send(Ok(matched)).await.unwrap();
+            }
+        };
+
+        tokio::select! {
+            answered = pipeline.count() => assert_eq!(answered, 1),
+            () = follower => panic!("the stream was closed"),
+        }
     }
 
     /// The round trip between distant members takes longer than the heartbeat interval.
