@@ -20,4 +20,5 @@ mod storage;
 mod usage;
 mod view;
 
+pub(crate) use blocks::shared_page_bytes;
 pub(super) use engine::{FILE, Redb};

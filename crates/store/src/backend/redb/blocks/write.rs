@@ -27,7 +27,7 @@ pub(crate) fn write(
     let mut merge = Merge {
         table,
         changes: changes.into(),
-        packer: Packer::default(),
+        packer: Packer::new(usage.file_bytes()),
         usage,
     };
     while let Some(key) = merge.next_key() {
