@@ -130,11 +130,14 @@ impl Shared {
     pub(crate) async fn wait_for_leader_change(&self, limit: Duration) {
         let mut leadership = self.leadership.clone();
         leadership.mark_unchanged();
-        let change = leadership.changed();
-        let clock = self.runtime.clock.as_ref();
-        // The leader has changed, the limit has passed or the member stops. The caller checks
-        // which.
-        let _either = timeout(clock, limit, change).await;
+        let change = async {
+            // Consensus has ended. Returning at once would let a retry loop occupy the thread that must
+            // stop the member.
+            if leadership.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        };
+        let _changed_or_late = timeout(self.runtime.clock.as_ref(), limit, change).await;
     }
 
     /// Completes when `leader` is not known to lead `term` any more, or the member stops.
