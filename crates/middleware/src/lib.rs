@@ -42,7 +42,6 @@ pub mod fixed_route;
 pub mod future;
 pub mod grpc_health;
 mod grpc_web;
-mod gzip_body;
 #[doc(hidden)]
 pub mod integrity;
 pub mod lifecycle;

@@ -1,7 +1,6 @@
-//! [`GzipBody`]: compresses a body of unknown length.
+//! [`GzipBody`]: compresses a body while it arrives.
 
 use std::{
-    io::{self, Write},
     mem,
     pin::Pin,
     task::{Context, Poll, ready},
@@ -12,22 +11,28 @@ use axum::{
     body::{Body, HttpBody},
 };
 use bytes::Bytes;
-use flate2::{Compression, write::GzEncoder};
 use http_body::Frame;
 
+use super::encoder::Encoder;
+
 /// Each part can be decompressed as soon as it arrives, so no stream is delayed.
-pub(crate) struct GzipBody {
+pub(super) struct GzipBody {
+    /// What was read from `source` before.
+    first: Bytes,
     source: Body,
-    /// `None` after the last data.
-    encoder: Option<GzEncoder<Vec<u8>>>,
+    /// Created for the first data, so that a response that still waits for them needs none.
+    encoder: Option<Encoder>,
+    has_ended: bool,
     trailers: Option<Frame<Bytes>>,
 }
 
 impl GzipBody {
-    pub(crate) fn new(source: Body) -> Self {
+    pub(super) fn new(first: Bytes, source: Body) -> Self {
         Self {
+            first,
             source,
-            encoder: Some(GzEncoder::new(Vec::new(), Compression::fast())),
+            encoder: None,
+            has_ended: false,
             trailers: None,
         }
     }
@@ -42,35 +47,41 @@ impl HttpBody for GzipBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         let body = self.get_mut();
-        let Some(encoder) = &mut body.encoder else {
+        if body.has_ended {
             return Poll::Ready(body.trailers.take().map(Ok));
+        }
+
+        let frame = if body.first.is_empty() {
+            ready!(Pin::new(&mut body.source).poll_frame(cx)).transpose()?
+        } else {
+            Some(Frame::data(mem::take(&mut body.first)))
         };
-
-        let frame = ready!(Pin::new(&mut body.source).poll_frame(cx)).transpose()?;
-        let data = frame.as_ref().and_then(Frame::data_ref);
-        let compressed = compress(encoder, data).map_err(Error::new)?;
-        if data.is_none() {
-            body.encoder = None;
-            body.trailers = frame;
-        }
-        Poll::Ready(Some(Ok(Frame::data(compressed))))
+        let mut encoder = body.encoder.take().unwrap_or_else(Encoder::new);
+        let compressed = match frame.as_ref().and_then(Frame::data_ref) {
+            Some(last) if body.source.is_end_stream() => {
+                body.has_ended = true;
+                encoder.write(last).and_then(|()| encoder.finish())
+            }
+            Some(data) => {
+                encoder.write(data).map_err(Error::new)?;
+                body.encoder.insert(encoder).flush()
+            }
+            None => {
+                body.has_ended = true;
+                body.trailers = frame;
+                encoder.finish()
+            }
+        };
+        Poll::Ready(Some(Ok(Frame::data(
+            compressed.map_err(Error::new)?.into(),
+        ))))
     }
-}
-
-/// `data` is `None` at the end.
-fn compress(encoder: &mut GzEncoder<Vec<u8>>, data: Option<&Bytes>) -> io::Result<Bytes> {
-    match data {
-        Some(data) => {
-            encoder.write_all(data)?;
-            encoder.flush()?;
-        }
-        None => encoder.try_finish()?,
-    }
-    Ok(mem::take(encoder.get_mut()).into())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{self, Write};
+
     use flate2::write::GzDecoder;
     use futures_util::{FutureExt, stream};
     use http_body_util::BodyExt;
@@ -84,7 +95,7 @@ mod tests {
         let parts = [1, 0, 100, 70_000, 3, 32_768, 5000]
             .map(|length| Vec::from_iter((0..length).map(|_| random.random::<u8>())));
         let source = stream::iter(parts.clone().map(io::Result::Ok));
-        let mut body = GzipBody::new(Body::from_stream(source));
+        let mut body = GzipBody::new(Bytes::new(), Body::from_stream(source));
 
         let mut decoder = GzDecoder::new(Vec::new());
         for part in parts.into_iter().chain([Vec::new()]) {

@@ -1,11 +1,7 @@
-//! Compresses responses with gzip.
-//!
-//! Only texts are compressed, because images and archives are compressed already. A response with a
-//! strong entity tag is not compressed, because the tag identifies its exact bytes, and clients send it
-//! back in `If-Match`. The same holds for responses with a checksum, a signature or `no-transform`.
+//! [`Compression`]: decides which responses are compressed.
 
 use std::{
-    io::{self, Write},
+    io,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -13,24 +9,25 @@ use std::{
 };
 
 use axum::{
-    body::{Body, HttpBody, to_bytes},
+    body::{Body, HttpBody},
     response::{IntoResponse, Response},
 };
-use flate2::write::GzEncoder;
+use bytes::Bytes;
+use futures_util::future::poll_immediate;
 use http::{HeaderMap, HeaderValue, header};
+use http_body_util::BodyExt;
 use tokio::task::yield_now;
 
+use super::{encoder::Encoder, gzip_body::GzipBody};
 use crate::{
     error::{Error, reasons},
-    gzip_body::GzipBody,
     integrity::{self, KeepEncoding},
 };
 
 /// Smaller responses fit into one packet anyway.
 const BYTES_MIN: usize = 1 << 10;
 
-/// Larger responses are not compressed, because the whole response is in memory while it is
-/// compressed.
+/// Larger responses are not compressed, because a response that has arrived is compressed in memory.
 const BYTES_MAX: usize = 2 << 20;
 
 /// After compressing this many bytes, the task yields to other requests of the thread.
@@ -70,10 +67,7 @@ impl Compression {
         let vary = HeaderValue::from_static("accept-encoding");
         response.headers_mut().append(header::VARY, vary);
         match accepts_gzip {
-            true if length(&response).is_none() => {
-                declare_gzip(response.headers_mut());
-                response.map(|body| Body::new(GzipBody::new(body)))
-            }
+            true if length(&response).is_none() => compress_in_parts(response, Bytes::new()),
             // Boxed, so that the futures of all other requests stay small.
             true => Box::pin(compress(response)).await,
             false => response,
@@ -81,10 +75,11 @@ impl Compression {
     }
 }
 
-async fn compress(response: Response) -> Response {
-    let (mut head, body) = response.into_parts();
-    let compressed = match to_bytes(body, BYTES_MAX).await {
-        Ok(bytes) => gzip(&bytes).await.map_err(Error::internal),
+/// Never waits for the body, so that a slow upstream delays neither the headers nor the first part.
+async fn compress(mut response: Response) -> Response {
+    let compressed = match read_arrived(response.body_mut()).await {
+        Ok(Arrived::Part(bytes)) => return compress_in_parts(response, bytes.into()),
+        Ok(Arrived::All(bytes)) => gzip(&bytes).await.map_err(Error::internal),
         // Only the response of another service can end too early.
         Err(error) => Err(match Error::find(&error) {
             // For example, the client's token was revoked.
@@ -93,6 +88,7 @@ async fn compress(response: Response) -> Response {
         }),
     };
 
+    let (mut head, _) = response.into_parts();
     let bytes = match compressed {
         Ok(bytes) => bytes,
         Err(error) => return error.into_response(),
@@ -102,6 +98,30 @@ async fn compress(response: Response) -> Response {
 
     declare_gzip(&mut head.headers);
     Response::from_parts(head, Body::from(bytes))
+}
+
+/// What a body has without waiting.
+enum Arrived {
+    All(Vec<u8>),
+    Part(Vec<u8>),
+}
+
+async fn read_arrived(body: &mut Body) -> Result<Arrived, axum::Error> {
+    let mut bytes = Vec::new();
+    while let Some(next) = poll_immediate(body.frame()).await {
+        let Some(frame) = next.transpose()? else {
+            return Ok(Arrived::All(bytes));
+        };
+        bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
+    }
+    Ok(Arrived::Part(bytes))
+}
+
+/// `first` has been read from the body.
+fn compress_in_parts(mut response: Response, first: Bytes) -> Response {
+    response.headers_mut().remove(header::CONTENT_LENGTH);
+    declare_gzip(response.headers_mut());
+    response.map(|body| Body::new(GzipBody::new(first, body)))
 }
 
 fn declare_gzip(headers: &mut HeaderMap) {
@@ -124,10 +144,12 @@ fn length(response: &Response) -> Option<u64> {
 }
 
 async fn gzip(bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    let mut encoder = Encoder::new();
     for chunk in bytes.chunks(CHUNK_BYTES) {
-        encoder.write_all(chunk)?;
-        yield_now().await;
+        encoder.write(chunk)?;
+        if chunk.len() == CHUNK_BYTES {
+            yield_now().await;
+        }
     }
     encoder.finish()
 }
@@ -199,7 +221,9 @@ pub fn accepts_gzip(headers: &HeaderMap) -> bool {
 mod tests {
     use std::io::Read;
 
+    use axum::body::to_bytes;
     use flate2::read::GzDecoder;
+    use futures_util::{FutureExt, StreamExt, stream};
 
     use super::*;
 
@@ -219,6 +243,22 @@ mod tests {
         assert_eq!(read, text);
     }
 
+    #[test]
+    fn response_with_a_length_does_not_wait_for_its_end() {
+        let parts = stream::iter([io::Result::Ok("first")]).chain(stream::pending());
+        let response = ([(header::CONTENT_LENGTH, "9000")], Body::from_stream(parts));
+        let mut response = compress(response.into_response()).now_or_never().unwrap();
+        assert!(!response.headers().contains_key(header::CONTENT_LENGTH));
+
+        let frame = response.body_mut().frame().now_or_never().unwrap();
+        let compressed = frame.unwrap().unwrap().into_data().unwrap();
+        let mut read = [0; 5];
+        GzDecoder::new(&compressed[..])
+            .read_exact(&mut read)
+            .unwrap();
+        assert_eq!(&read, b"first");
+    }
+
     #[tokio::test]
     async fn the_error_of_a_response_is_returned() {
         let lost = io::Error::other("connection lost");
@@ -226,7 +266,7 @@ mod tests {
             (axum::Error::new(lost), 502),
             (axum::Error::new(Error::of(&reasons::UNAUTHENTICATED)), 401),
         ] {
-            let frames = futures_util::stream::iter([Err::<Vec<u8>, _>(error)]);
+            let frames = stream::iter([Err::<Vec<u8>, _>(error)]);
             let response = compress(Response::new(Body::from_stream(frames))).await;
             assert_eq!(response.status(), status);
         }
@@ -261,7 +301,7 @@ mod tests {
             assert_eq!(is_compressible(&response), expected, "{bytes} {headers:?}");
         }
 
-        let stream = Body::from_stream(futures_util::stream::pending::<io::Result<Vec<u8>>>());
+        let stream = Body::from_stream(stream::pending::<io::Result<Vec<u8>>>());
         let mut response = Response::new(stream);
         response
             .headers_mut()
