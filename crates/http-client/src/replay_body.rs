@@ -23,13 +23,17 @@ use parking_lot::Mutex;
 /// The most bytes that are buffered. A body of which more was read cannot be sent again.
 const BUFFERED_BYTES_MAX: usize = 64 << 10;
 
+/// The same for a body that announces more. Its first part is enough to replace a connection that fails
+/// at once.
+const FIRST_PART_BYTES_MAX: usize = 16 << 10;
+
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The original body, and what has been read of it.
 struct ReplayBuffer<B> {
     body: B,
-    frames: Vec<Bytes>,
-    bytes: usize,
+    /// A copy of the data. Each received frame can keep a large read buffer alive, however short it is.
+    data: Vec<u8>,
     trailers: Option<HeaderMap>,
     /// The original body has ended.
     ended: bool,
@@ -56,7 +60,7 @@ pub struct ReplayableBody<B> {
 struct AttemptBody<B> {
     buffer: Arc<Mutex<ReplayBuffer<B>>>,
     attempt: u32,
-    /// The next buffered frame to read.
+    /// The next buffered byte to read.
     next: usize,
     done: bool,
 }
@@ -77,8 +81,7 @@ impl<B> ReplayableBody<B> {
     pub fn new(body: B) -> Self {
         let buffer = ReplayBuffer {
             body,
-            frames: Vec::new(),
-            bytes: 0,
+            data: Vec::new(),
             trailers: None,
             ended: false,
             is_discarded: false,
@@ -158,15 +161,15 @@ impl ReplayableBody<tonic::body::Body> {
                 Poll::Ready(None) => {}
                 Poll::Ready(Some(Err(error))) => buffer.unbuffered = Some(Err(error)),
                 Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
-                    Ok(bytes) if buffer.bytes + bytes.len() > BUFFERED_BYTES_MAX => {
-                        buffer.unbuffered = Some(Ok(bytes));
+                    Ok(bytes) if !buffer.has_room_for(&bytes) => {
+                        buffer.unbuffered = Some(Ok(bytes))
                     }
-                    Ok(bytes) => buffer.buffer_data(bytes),
+                    Ok(bytes) => buffer.buffer_data(&bytes),
                     Err(_trailers) => {}
                 },
             }
         }
-        (buffer.is_complete() && buffer.trailers.is_none()).then(|| buffer.frames.concat().into())
+        (buffer.is_complete() && buffer.trailers.is_none()).then(|| buffer.data.clone().into())
     }
 }
 
@@ -202,7 +205,7 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> ReplayBuffer<B> {
         match &frame {
             Some(Ok(frame)) => {
                 if let Some(bytes) = frame.data_ref() {
-                    self.buffer_data(bytes.clone());
+                    self.buffer_data(bytes);
                 }
             }
             Some(Err(_)) => self.has_failed = true,
@@ -228,13 +231,18 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> ReplayBuffer<B> {
         Poll::Ready(frame.map(|frame| frame.map_err(Into::into)))
     }
 
-    fn buffer_data(&mut self, bytes: Bytes) {
-        self.bytes = self.bytes.saturating_add(bytes.len());
-        if self.is_last_attempt || self.bytes > BUFFERED_BYTES_MAX {
+    fn has_room_for(&self, bytes: &[u8]) -> bool {
+        let length = self.data.len() + bytes.len();
+        let announced = self.body.size_hint().lower().saturating_add(length as u64);
+        length <= FIRST_PART_BYTES_MAX || announced <= BUFFERED_BYTES_MAX as u64
+    }
+
+    fn buffer_data(&mut self, bytes: &[u8]) {
+        if self.is_discarded || self.is_last_attempt || !self.has_room_for(bytes) {
             self.is_discarded = true;
-            self.frames = Vec::new();
+            self.data = Vec::new();
         } else {
-            self.frames.push(bytes);
+            self.data.extend_from_slice(bytes);
         }
     }
 }
@@ -257,9 +265,9 @@ where
         }
 
         // Once the buffer was discarded, this is the last attempt.
-        if let Some(bytes) = buffer.frames.get(this.next) {
-            this.next += 1;
-            return Poll::Ready(Some(Ok(Frame::data(bytes.clone()))));
+        if let Some(unread @ [_, ..]) = buffer.data.get(this.next..) {
+            this.next = buffer.data.len();
+            return Poll::Ready(Some(Ok(Frame::data(Bytes::copy_from_slice(unread)))));
         }
         if buffer.ended && buffer.unbuffered.is_none() {
             let trailers = buffer.trailers.clone().filter(|_| !this.done);
@@ -268,14 +276,14 @@ where
         }
 
         let polled = buffer.poll_body(cx);
-        this.next = buffer.frames.len();
+        this.next = buffer.data.len();
         this.done = buffer.ended;
         polled.map(|frame| frame.map(|frame| frame.map_err(ReplayError::Body)))
     }
 
     fn is_end_stream(&self) -> bool {
         let buffer = self.buffer.lock();
-        if self.next < buffer.frames.len() || buffer.unbuffered.is_some() {
+        if self.next < buffer.data.len() || buffer.unbuffered.is_some() {
             return false;
         }
         if buffer.ended {
@@ -286,9 +294,8 @@ where
 
     fn size_hint(&self) -> SizeHint {
         let buffer = self.buffer.lock();
-        let unread = buffer.frames.iter().skip(self.next);
-        let unread = unread.chain(buffer.unbuffered.iter().flatten());
-        let unread: usize = unread.map(Bytes::len).sum();
+        let unbuffered: usize = buffer.unbuffered.iter().flatten().map(Bytes::len).sum();
+        let unread = buffer.data.len().saturating_sub(self.next) + unbuffered;
 
         let mut hint = buffer.body.size_hint();
         if unread > 0 {
@@ -412,7 +419,7 @@ mod tests {
         let frame = second.frame().await.unwrap().unwrap();
         assert_eq!(frame.into_data().unwrap(), "a");
         second.frame().await.unwrap().unwrap();
-        assert!(second.buffer.lock().frames.is_empty());
+        assert!(second.buffer.lock().data.is_empty());
         assert_eq!(second.collect().await.unwrap().to_bytes(), "c");
     }
 
@@ -436,6 +443,15 @@ mod tests {
         let content = content.to_bytes();
         assert_eq!(content.len(), BUFFERED_BYTES_MAX + 2);
         assert!(content.starts_with(b"ax") && content.ends_with(b"xb"));
+    }
+
+    #[tokio::test]
+    async fn buffer_keeps_no_received_frame_alive() {
+        let received = Bytes::from(vec![b'a'; 8192]);
+        let frames = vec![Ok(Frame::data(received.slice(..1)))];
+        let source = ReplayableBody::new(body(frames));
+        source.attempt().unwrap().collect().await.unwrap();
+        assert!(received.is_unique() && source.can_replay());
     }
 
     #[tokio::test]

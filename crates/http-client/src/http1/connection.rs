@@ -1,9 +1,13 @@
 //! [`Connection`]: sends one request after the other, and receives their responses.
+//!
+//! A connection has buffers only for bytes that it has not passed on yet. So it needs none while it is
+//! idle, and none while it waits for the next part of an upload or of a stream.
 
 use std::{
     fmt,
     future::poll_fn,
-    pin::{Pin, pin},
+    mem::MaybeUninit,
+    pin::Pin,
     sync::Weak,
     task::{Context, Poll, Waker, ready},
     time::Duration,
@@ -13,7 +17,7 @@ use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Method, Response};
 use hyper::body::{Frame, SizeHint};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncWrite, ReadBuf},
     runtime::Handle,
     time::{Instant, timeout},
 };
@@ -28,17 +32,17 @@ use crate::{Attempt, FailureKind, SendFailure, stream::Stream};
 /// The size of a read for the head of a response, which usually includes a small body.
 const HEAD_READ_BYTES: usize = 8 << 10;
 
-/// The size of a read if the length of the body is unknown. Streams hold this memory while they wait.
-const STREAM_READ_BYTES: usize = 32 << 10;
+/// The size of a read for a body. A client that stops reading leaves about this much in memory.
+const BODY_READ_BYTES: usize = 32 << 10;
 
-/// The largest read.
-const READ_BYTES_MAX: usize = 128 << 10;
+/// The rest of a body is read at once if it is shorter than this.
+const READ_BYTES_MAX: usize = 64 << 10;
+
+/// Most heads of requests fit into this.
+const HEAD_WRITE_BYTES: usize = 512;
 
 /// Parts of a request's body are collected up to this size for one write.
 const WRITE_BYTES: usize = 64 << 10;
-
-/// An idle connection keeps a buffer for requests up to this size.
-const KEPT_OUTPUT_BYTES_MAX: usize = 4 << 10;
 
 /// A connection is given up this long before the server closes it, so that no request meets the close.
 const KEEP_ALIVE_MARGIN: Duration = Duration::from_secs(1);
@@ -62,8 +66,6 @@ pub(super) struct Connection {
     upload: Option<Upload>,
     sending: Sending,
     input: BytesMut,
-    /// Whether `input` has grown for a body. An idle connection does not keep such a buffer.
-    has_large_input: bool,
     decoder: Decoder,
     is_persistent: bool,
     /// Whether the status of the response is a success.
@@ -98,7 +100,6 @@ impl Connection {
             upload: None,
             sending: Sending::Complete,
             input: BytesMut::new(),
-            has_large_input: false,
             decoder: Decoder::Done,
             is_persistent: false,
             is_accepted: false,
@@ -126,11 +127,10 @@ impl Connection {
         idle_limit: Duration,
     ) -> impl Future<Output = Result<Response<Http1Body>, SendFailure>> + use<> {
         let is_head = attempt.head.method == Method::HEAD;
+        self.output.reserve(HEAD_WRITE_BYTES);
         self.upload = request::write_head(attempt, &self.host, &mut self.output);
         self.sending = Sending::NotBegun;
 
-        // The start of the buffer is more likely to be in the processor's cache.
-        let _is_shared = !self.input.try_reclaim(HEAD_READ_BYTES);
         async move {
             let head = poll_fn(|cx| self.poll_head(is_head, cx)).await?;
             self.expiry = match head.keep_alive {
@@ -161,7 +161,7 @@ impl Connection {
 
         loop {
             let known = self.input.len();
-            let is_open = ready!(self.poll_read(HEAD_READ_BYTES, cx));
+            let is_open = ready!(self.poll_read::<HEAD_READ_BYTES>(HEAD_READ_BYTES, cx));
             if !is_open.map_err(failure(FailureKind::Lost))? {
                 return Poll::Ready(Err(failure(FailureKind::Lost)(CLOSED.to_owned())));
             }
@@ -217,24 +217,38 @@ impl Connection {
             }
             self.sending = Sending::Begun;
         }
-        self.output.clear();
+        self.output = Vec::new();
         self.written = 0;
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    /// Reads into a buffer of about `bytes`. Returns whether the connection is still open.
-    fn poll_read(&mut self, bytes: usize, cx: &mut Context<'_>) -> Poll<Result<bool, String>> {
-        if self.input.capacity() - self.input.len() <= bytes / 2 {
-            self.input.reserve(bytes);
-            self.has_large_input |= self.input.capacity() > 2 * HEAD_READ_BYTES;
-        }
-        let read = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(cx));
+    /// Adds up to `bytes` to the input. Returns whether the connection is still open.
+    ///
+    /// The bytes are copied from the stack, so that a small part of a body keeps no large buffer alive.
+    /// `SPACE` is at least `bytes`. A function touches each page of its stack, so heads get less space.
+    #[inline(never)]
+    fn poll_read<const SPACE: usize>(
+        &mut self,
+        bytes: usize,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<bool, String>> {
+        self.free_empty_input();
+        let mut space = [const { MaybeUninit::uninit() }; SPACE];
+        let mut buffer = ReadBuf::uninit(&mut space[..bytes]);
+        let read = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer));
+        self.input.extend_from_slice(buffer.filled());
         Poll::Ready(match read {
-            Ok(read) => Ok(read > 0),
+            Ok(()) => Ok(!buffer.filled().is_empty()),
             // Many servers end TLS without `close_notify`. A body with a length is still checked.
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(false),
             Err(error) => Err(error.to_string()),
         })
+    }
+
+    fn free_empty_input(&mut self) {
+        if self.input.is_empty() {
+            self.input = BytesMut::new();
+        }
     }
 
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Frame<Bytes>>, String>> {
@@ -247,10 +261,10 @@ impl Connection {
 
             let bytes = match self.decoder {
                 // With room to spare, tokio knows that the socket is empty, and saves a system call.
-                Decoder::Length(left) => left.min(READ_BYTES_MAX as u64) as usize + 1,
-                _ => STREAM_READ_BYTES,
+                Decoder::Length(left) if left < READ_BYTES_MAX as u64 => left as usize + 1,
+                _ => BODY_READ_BYTES,
             };
-            if !ready!(self.poll_read(bytes, cx))? {
+            if !ready!(self.poll_read::<READ_BYTES_MAX>(bytes, cx))? {
                 if self.decoder != Decoder::UntilClose {
                     return Poll::Ready(Err(CLOSED.to_owned()));
                 }
@@ -282,10 +296,7 @@ impl Connection {
             && self.input.is_empty()
             && let Some(home) = self.home.upgrade()
         {
-            if self.has_large_input {
-                (self.input, self.has_large_input) = (BytesMut::new(), false);
-            }
-            self.output.shrink_to(KEPT_OUTPUT_BYTES_MAX);
+            self.free_empty_input();
             home.add(self);
         }
     }
