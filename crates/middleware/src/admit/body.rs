@@ -10,9 +10,9 @@ use std::{
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use http::{Request, header};
 use http_body::{Body as _, Frame, SizeHint};
-use http_body_util::BodyExt;
 use tokio::time::{Instant, Sleep};
 
 use super::gzip;
@@ -83,10 +83,13 @@ pub fn admit(request: Request<Body>, limits: BodyLimits) -> Result<Request<Body>
 /// Reads a complete body. If a limit is exceeded or the client disconnects, returns the error for
 /// the response.
 pub async fn read(body: Body) -> Result<Bytes> {
-    match body.collect().await {
-        Ok(collected) => Ok(collected.to_bytes()),
-        Err(error) => Err(body_error(error)),
+    // Each part is copied, because it can keep a large read buffer alive, however short it is.
+    let mut bytes = Vec::new();
+    let mut parts = body.into_data_stream();
+    while let Some(part) = parts.try_next().await.map_err(body_error)? {
+        bytes.extend_from_slice(&part);
     }
+    Ok(bytes.into())
 }
 
 /// Converts an error of reading a body. If a limit was exceeded, returns the error of that limit.

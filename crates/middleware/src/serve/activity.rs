@@ -1,5 +1,5 @@
 //! [`Activity`]: whether a connection has requests in progress, and for how long it has been idle.
-//! Also closes upgraded connections.
+//! Also closes upgraded connections, and keeps a response from running ahead of its client.
 
 use std::{
     pin::Pin,
@@ -21,6 +21,10 @@ use tokio::time::{Instant, sleep};
 
 use super::CloseSignal;
 
+/// The body of an HTTP/1 response is not read further while this many of its bytes wait for the client.
+/// hyper alone would collect as many bytes as the largest head of a request has.
+const UNFLUSHED_BYTES_MAX: usize = 16 << 10;
+
 /// The requests of a connection. Shared by the stream that reads bytes and the service that handles
 /// requests.
 #[derive(Debug)]
@@ -35,6 +39,10 @@ pub(super) struct Activity {
     last_read_body: AtomicU64,
     /// Whether a write has not been flushed, or the stream is being shut down.
     is_writing: AtomicBool,
+    /// The bytes of HTTP/1 responses that hyper has got since its last complete flush.
+    unflushed_bytes: AtomicUsize,
+    /// Whether the requests of an HTTP/1 client follow each other closely.
+    is_busy: AtomicBool,
     /// Whether the last request has used HTTP/1.0.
     is_http10: AtomicBool,
     opened: Instant,
@@ -56,6 +64,8 @@ impl Activity {
             bodies: AtomicU64::new(0),
             last_read_body: AtomicU64::new(0),
             is_writing: AtomicBool::new(false),
+            unflushed_bytes: AtomicUsize::new(0),
+            is_busy: AtomicBool::new(false),
             is_http10: AtomicBool::new(false),
             opened: Instant::now(),
             last_response_micros: AtomicU64::new(0),
@@ -77,8 +87,24 @@ impl Activity {
         self.is_reading_head.store(is_reading, Ordering::Relaxed);
     }
 
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_busy.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_busy(&self, is_busy: bool) {
+        self.is_busy.store(is_busy, Ordering::Relaxed);
+    }
+
     pub(super) fn set_writing(&self, is_writing: bool) {
         self.is_writing.store(is_writing, Ordering::Relaxed);
+    }
+
+    /// Notes that everything is written. `cx` is the task of the connection, which also reads the body
+    /// of an HTTP/1 response.
+    pub(super) fn note_flush(&self, cx: &Context<'_>) {
+        if self.unflushed_bytes.swap(0, Ordering::Relaxed) >= UNFLUSHED_BYTES_MAX {
+            cx.waker().wake_by_ref();
+        }
     }
 
     /// Whether an HTTP/1 connection has read all of its requests, and written all of their responses.
@@ -182,7 +208,11 @@ impl ActiveRequest {
 
     /// Counts the request until hyper has taken the last byte of its response. An upgraded connection
     /// counts as handling a request until it is closed.
-    pub(super) fn track(self, mut response: Response<Body>) -> Response<TrackedBody> {
+    pub(super) fn track(
+        self,
+        mut response: Response<Body>,
+        version: Version,
+    ) -> Response<TrackedBody> {
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             // This extra count is never removed, so the connection is never idle.
             self.0.active.fetch_add(1, Ordering::Relaxed);
@@ -193,7 +223,8 @@ impl ActiveRequest {
         }
         response.map(|body| TrackedBody {
             body,
-            _request: self,
+            request: self,
+            is_http1: version < Version::HTTP_2,
         })
     }
 }
@@ -247,7 +278,8 @@ impl http_body::Body for CountedBody {
 
 pub(super) struct TrackedBody {
     body: Body,
-    _request: ActiveRequest,
+    request: ActiveRequest,
+    is_http1: bool,
 }
 
 impl http_body::Body for TrackedBody {
@@ -258,7 +290,21 @@ impl http_body::Body for TrackedBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let this = &mut *self;
+        let unflushed_bytes = &this.request.0.unflushed_bytes;
+        if unflushed_bytes.load(Ordering::Relaxed) >= UNFLUSHED_BYTES_MAX {
+            // hyper flushes next, and `note_flush` then wakes this task.
+            return Poll::Pending;
+        }
+
+        let frame = ready!(Pin::new(&mut this.body).poll_frame(cx));
+        if this.is_http1
+            && let Some(Ok(frame)) = &frame
+            && let Some(data) = frame.data_ref()
+        {
+            unflushed_bytes.fetch_add(data.len(), Ordering::Relaxed);
+        }
+        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {

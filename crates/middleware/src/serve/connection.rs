@@ -29,6 +29,7 @@ use tower::{Service, ServiceExt};
 use super::{
     ConnectionLimits, OverTls, PeerName, PeerUri, ServerTls,
     activity::Activity,
+    head_copy::copy_head,
     http1, http2,
     linger::{LingeringBody, discards_body},
     timed_stream::TimedStream,
@@ -103,13 +104,19 @@ pub(super) async fn serve_connection<S>(
         closed.clone().drop_guard(),
     );
 
-    let handler = service_fn(|request: Request<Incoming>| {
+    let handler = service_fn(|mut request: Request<Incoming>| {
+        let version = request.version();
+        // The copy is not worth its time for the quick requests of a busy client.
+        if version < Version::HTTP_2 && !activity.is_busy() {
+            copy_head(&mut request);
+        }
+
         let active = activity.start_request();
-        activity.set_version(request.version());
+        activity.set_version(version);
 
         let has_body = !request.body().is_end_stream();
         let discards = has_body && discards_body(&request);
-        let mut request = match request.version() {
+        let mut request = match version {
             _ if !has_body => request.map(|_empty| Body::empty()),
             Version::HTTP_2 => request.map(|body| LingeringBody::wrap(body, discards)),
             _ => request.map(|body| LingeringBody::wrap(activity.track_body(body), discards)),
@@ -125,25 +132,28 @@ pub(super) async fn serve_connection<S>(
             }
         }
 
-        let is_watched = !sends_pings
-            && request.version() == Version::HTTP_2
-            && Protocol::of(&request) == Protocol::Http;
+        let is_watched =
+            !sends_pings && version == Version::HTTP_2 && Protocol::of(&request) == Protocol::Http;
         let read_timeout = is_watched.then_some(limits.write_idle);
 
-        let is_last = request.version() < Version::HTTP_2 && server.is_draining.load(Relaxed);
+        let is_last = version < Version::HTTP_2 && server.is_draining.load(Relaxed);
         service
             .clone()
             .oneshot(request)
             .map_ok(move |mut response| {
-                let is_last = is_last || (has_body && !discards && active.has_unread_body());
+                let is_last = is_last
+                    || (version == Version::HTTP_10 && !has_length(&response))
+                    || (has_body && !discards && active.has_unread_body());
                 if is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
                     let close = HeaderValue::from_static("close");
                     response.headers_mut().insert(header::CONNECTION, close);
+                    // With another version, hyper would write `keep-alive` for HTTP/1.0.
+                    *response.version_mut() = version;
                 }
                 if let Some(timeout) = read_timeout {
                     response = response.map(|body| UnreadBody::wrap(body, timeout));
                 }
-                active.track(response)
+                active.track(response, version)
             })
     });
 
@@ -211,4 +221,10 @@ async fn shutdown_requested(
     while activity.is_reading_head() && Instant::now() < end {
         sleep(ARRIVING_REQUEST_MAX / 100).await;
     }
+}
+
+/// In HTTP/1.0, only the end of the connection can end a body without a length.
+fn has_length(response: &Response<Body>) -> bool {
+    response.body().size_hint().exact().is_some()
+        || response.headers().contains_key(header::CONTENT_LENGTH)
 }

@@ -60,11 +60,9 @@ where
             return Ok(());
         }
 
-        patience = if since.elapsed() < BUSY_TIME {
-            BUSY_TIME
-        } else {
-            Duration::ZERO
-        };
+        let is_busy = since.elapsed() < BUSY_TIME;
+        activity.set_busy(is_busy);
+        patience = if is_busy { BUSY_TIME } else { Duration::ZERO };
     }
 }
 

@@ -15,9 +15,13 @@ const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 /// the handlers read them. So 63 unread streams leave room for another one.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// Streams that a client may reset before they are accepted. With more, the connection is closed
-/// (rapid reset, CVE-2023-44487).
-const RESET_STREAMS_MAX: usize = 20;
+/// Bytes of a response that wait for a client that reads slowly.
+const SEND_BUFFER_BYTES: usize = 64 << 10;
+
+/// How often a client may cancel all of its streams before the server has seen them, as when calls time
+/// out during a pause of this process. With more resets, the connection is closed (rapid reset,
+/// CVE-2023-44487).
+const RESET_ROUNDS_MAX: usize = 4;
 
 /// Idle time after which an HTTP/2 connection is pinged.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
@@ -33,7 +37,8 @@ pub(super) fn builder(limits: ConnectionLimits, sends_pings: bool) -> Builder<To
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(limits.streams_max)
-        .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
+        .max_send_buf_size(SEND_BUFFER_BYTES)
+        .max_pending_accept_reset_streams(RESET_ROUNDS_MAX * limits.streams_max as usize)
         .max_header_list_size(u32::try_from(head.buffer_bytes()).unwrap_or(u32::MAX))
         .keep_alive_interval(sends_pings.then_some(PING_INTERVAL))
         .keep_alive_timeout(PING_TIMEOUT);

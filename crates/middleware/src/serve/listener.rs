@@ -1,4 +1,4 @@
-//! Accepting connections, and stopping.
+//! Starting and stopping a server.
 
 use std::{
     convert::Infallible,
@@ -16,20 +16,11 @@ use catena_telemetry::metrics::open_files_max;
 use catena_util::task::spawn;
 use http::{Request, Response};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::{
-    net::{TcpListener, TcpStream},
-    runtime::Handle,
-    sync::Semaphore,
-    task::{JoinHandle, JoinSet},
-};
+use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 
-use super::{
-    ConnectionLimits, ServerTls,
-    connection::{Server, serve_connection},
-    threads::Thread,
-};
+use super::{ConnectionLimits, ServerTls, acceptor::Acceptor, connection::Server};
 
 /// The most open connections. Each needs a task and some buffers.
 const CONNECTIONS_MAX: usize = 16 << 10;
@@ -39,9 +30,6 @@ const CONNECTIONS_MIN: usize = 16;
 
 /// File descriptors that are left for everything else, such as connections to the store.
 const RESERVED_DESCRIPTORS: usize = 150;
-
-/// Pause after accepting has failed, for example because there are no more file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Idle time of a connection before the kernel sends TCP keepalive probes, and the interval between
 /// the probes. Without them, a WebSocket whose client has lost its network would never
@@ -197,92 +185,12 @@ where
         is_draining: is_draining.clone(),
     });
 
-    let task = spawn(run(listener, service, server, threads, stopping.clone()));
+    let acceptor = Acceptor::new(listener.into_std()?, service, server, stopping.clone());
+    let task = spawn(acceptor.run(threads));
     Ok(ServerHandle {
         address,
         is_draining,
         stopping,
         task,
     })
-}
-
-async fn run<S>(
-    listener: TcpListener,
-    service: S,
-    server: Arc<Server>,
-    threads: Threads,
-    stopping: CancellationToken,
-) where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
-        + Clone
-        + Send
-        + Sync
-        + 'static,
-    S::Future: Send,
-{
-    let slots = Arc::new(Semaphore::new(connections_max()));
-    let mut connections = JoinSet::new();
-    let start = |connections: &mut JoinSet<()>, (stream, peer), permit| {
-        let (service, server) = (service.clone(), server.clone());
-        // Polling `cancelled()` locks the mutex of the token. With a child token, connections do not
-        // compete for one mutex.
-        let stopping = stopping.child_token();
-        let thread = (threads == Threads::PerCore).then(Thread::least_loaded);
-        let thread = thread.flatten();
-        let runtime = thread.as_ref().map(|thread| thread.runtime.clone());
-
-        let connection = async move {
-            let _held = (permit, thread);
-            match TcpStream::from_std(stream) {
-                Ok(stream) => serve_connection(stream, peer, service, server, stopping).await,
-                Err(error) => tracing::warn!(%error, "failed to accept a connection"),
-            }
-        };
-        connections.spawn_on(connection, &runtime.unwrap_or_else(Handle::current));
-    };
-
-    loop {
-        let accepted = async {
-            let permit = slots.clone().acquire_owned().await;
-            let accepted = listener.accept().await;
-            // The runtime that serves the connection registers its socket again.
-            let accepted = accepted.and_then(|(stream, peer)| Ok((stream.into_std()?, peer)));
-            (accepted, permit)
-        };
-
-        let (accepted, permit) = tokio::select! {
-            biased;
-            () = stopping.cancelled() => break,
-            Some(_ended) = connections.join_next() => continue,
-            accepted = accepted => accepted,
-        };
-
-        match accepted {
-            Ok(accepted) => start(&mut connections, accepted, permit.ok()),
-            Err(error) => {
-                tracing::warn!(%error, "failed to accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
-
-    // Closing the listener resets the connections in its backlog, whose clients may have sent requests.
-    if let Ok(listener) = listener.into_std() {
-        while let Ok(permit) = slots.clone().try_acquire_owned()
-            && let Ok((stream, peer)) = listener.accept()
-            && stream.set_nonblocking(true).is_ok()
-        {
-            start(&mut connections, (stream, peer), Some(permit));
-        }
-    }
-
-    let drained = tokio::time::timeout(server.limits.drain, async {
-        while connections.join_next().await.is_some() {}
-    });
-    if drained.await.is_err() {
-        tracing::warn!(
-            left = connections.len(),
-            "closing connections that did not finish in time"
-        );
-    }
 }

@@ -13,10 +13,12 @@
 //! A server that is stopped accepts no more connections, asks its clients to finish
 //! (`connection: close`, GOAWAY), and waits for them for a limited time.
 
+mod acceptor;
 mod activity;
 mod close_signal;
 mod connection;
 mod early_response;
+mod head_copy;
 mod http1;
 mod http2;
 mod limits;

@@ -134,6 +134,14 @@ async fn only_a_body_that_is_cut_off_resets_an_http10_connection() {
 }
 
 #[tokio::test]
+async fn http10_response_without_a_length_promises_no_keep_alive() {
+    let (_server, mut client) = start().await;
+    let request = b"GET /stream HTTP/1.0\r\nconnection: keep-alive\r\n\r\n";
+    let response = exchange(&mut client, request).await.unwrap();
+    assert!(!response.contains("keep-alive"), "{response}");
+}
+
+#[tokio::test]
 async fn responses_of_a_draining_server_end_their_connection() {
     let (server, mut client) = start().await;
     server.start_draining();
@@ -265,4 +273,70 @@ async fn a_body_that_arrives_after_its_response_is_no_request() {
 
     let received = bodies.recv().await.unwrap().collect().await;
     assert_eq!(received.unwrap().to_bytes(), body);
+}
+
+/// Sends `cancelled` requests with their resets and then one more, all in one write. Returns whether the
+/// last request is answered.
+async fn is_answered_after_resets(cancelled: u32) -> bool {
+    const HEADERS: u8 = 1;
+    const RESET: u8 = 3;
+    const SETTINGS: u8 = 4;
+    let frame = |kind: u8, flags: u8, stream: u32, payload: &[u8]| {
+        [
+            &[0, 0, payload.len() as u8, kind, flags][..],
+            &stream.to_be_bytes(),
+            payload,
+        ]
+        .concat()
+    };
+    // `GET http://a/`, with the flags for the end of the headers and of the stream.
+    let request = |stream| frame(HEADERS, 5, stream, &[0x82, 0x86, 0x84, 1, 1, b'a']);
+
+    let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    bytes.extend(frame(SETTINGS, 0, 0, &[]));
+    for stream in (0..cancelled).map(|index| 2 * index + 1) {
+        bytes.extend(request(stream));
+        bytes.extend(frame(RESET, 0, stream, &[0, 0, 0, 8]));
+    }
+    let last = 2 * cancelled + 1;
+    bytes.extend(request(last));
+
+    // The server starts only now, so it finds all frames at once.
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap())
+        .await
+        .unwrap();
+    client.write_all(&bytes).await.unwrap();
+    let service = service_fn(async |request| Ok::<_, Infallible>(respond(&request)));
+    let _server = serve_on(
+        Threads::Shared,
+        listener,
+        service,
+        ConnectionLimits::HTTP,
+        None,
+    )
+    .unwrap();
+
+    let mut head = [0; 9];
+    while timeout(STEP_TIMEOUT, client.read_exact(&mut head))
+        .await
+        .unwrap()
+        .is_ok()
+    {
+        if head[3] == HEADERS && head[5..] == last.to_be_bytes() {
+            return true;
+        }
+        let length = u16::from_be_bytes([head[1], head[2]]);
+        client
+            .read_exact(&mut vec![0; length.into()])
+            .await
+            .unwrap();
+    }
+    false
+}
+
+#[tokio::test]
+async fn calls_that_time_out_together_keep_their_connection_but_a_flood_does_not() {
+    assert!(is_answered_after_resets(400).await);
+    assert!(!is_answered_after_resets(1000).await);
 }

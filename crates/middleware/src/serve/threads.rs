@@ -26,8 +26,11 @@ static THREADS: LazyLock<Vec<Thread>> = LazyLock::new(|| {
     started.collect()
 });
 
-/// A handle to one thread.
-#[derive(Clone)]
+/// A thread may have more connections than the least loaded one, by one in this many. So the threads
+/// seldom hand the listener on while many clients connect.
+const SURPLUS_ONE_IN: usize = 8;
+
+/// A thread for connections.
 pub(super) struct Thread {
     pub(super) runtime: Handle,
     /// The number of clones is the number of connections on the thread, plus one.
@@ -35,11 +38,25 @@ pub(super) struct Thread {
 }
 
 impl Thread {
-    /// The thread with the fewest connections. Keep it as long as the connection. `None` if no thread
-    /// could be started.
-    pub(super) fn least_loaded() -> Option<Self> {
-        let load = |thread: &&Self| Arc::strong_count(&thread.load);
-        THREADS.iter().min_by_key(load).cloned()
+    /// The thread with the fewest connections. `None` if no thread could be started.
+    pub(super) fn least_loaded() -> Option<&'static Self> {
+        THREADS.iter().min_by_key(|thread| thread.connections())
+    }
+
+    /// The thread that should get the next connection, if this one has more than its share.
+    pub(super) fn less_loaded(&self) -> Option<&'static Self> {
+        let least = Self::least_loaded()?;
+        let share = least.connections() + least.connections() / SURPLUS_ONE_IN;
+        (self.connections() > share).then_some(least)
+    }
+
+    /// Counts a connection until the result is dropped.
+    pub(super) fn add_connection(&self) -> Arc<()> {
+        self.load.clone()
+    }
+
+    fn connections(&self) -> usize {
+        Arc::strong_count(&self.load) - 1
     }
 
     fn start() -> io::Result<Self> {

@@ -31,7 +31,7 @@ use std::{
 use bytes::Bytes;
 use socket2::SockRef;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
     time::{Instant, Sleep, sleep, sleep_until},
 };
 use tokio_rustls::server::TlsStream;
@@ -48,6 +48,10 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0";
 
 /// The most bytes that are read before hyper has the connection.
 const FIRST_READ_BYTES: usize = 4 << 10;
+
+/// The most bytes that hyper gets in one read of HTTP/1. hyper doubles its buffer whenever a read fills it,
+/// and keeps the buffer while an upload stalls. With this limit, the buffer stays at 16 KiB.
+const HTTP1_READ_BYTES_MAX: u64 = (16 << 10) - 1;
 
 /// A connection without or with TLS. The state of TLS is boxed, so that other connections need no
 /// memory for it.
@@ -157,7 +161,13 @@ impl TimedStream {
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         self.check_open()?;
-        if let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(cx, buf) {
+        let limit = if self.preface.is_http1() {
+            HTTP1_READ_BYTES_MAX
+        } else {
+            u64::MAX
+        };
+        if let Poll::Ready(read) = Pin::new(&mut (&mut self.stream).take(limit)).poll_read(cx, buf)
+        {
             self.received(&buf.filled()[before..]);
             return Poll::Ready(read);
         }
@@ -246,6 +256,9 @@ impl AsyncWrite for TimedStream {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = Pin::new(&mut self.stream).poll_flush(cx);
         self.activity.set_writing(flushed.is_pending());
+        if flushed.is_ready() {
+            self.activity.note_flush(cx);
+        }
         flushed
     }
 
