@@ -15,7 +15,11 @@ use prost::{
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor};
 use serde::de::value::{self, StrDeserializer};
 
-use super::{field_mask, parameter::text_to_json, scalar};
+use super::{
+    field_mask,
+    parameter::{did_you_mean, text_to_json},
+    scalar,
+};
 use crate::schema::{
     any_types::TypeResolver,
     fields::{WellKnown, find, is_null_value, similar},
@@ -216,12 +220,8 @@ impl<'a, 'b> Encoder<'a, 'b> {
             } else if let Some(extension) = message.get_extension_by_json_name(name) {
                 self.field(&field!(extension), json);
             } else if let Some(field) = misspelt_field(message, name, values) {
-                let field = field.name();
-                self.violate(
-                    "unknown",
-                    &format!("是未知字段，是否应为{field}"),
-                    &format!("is not a known field: did you mean {field}?"),
-                );
+                let (zh, en) = did_you_mean(&field);
+                self.violate("unknown", &zh, &en);
             } else if self.refuses_unknown_fields && name != "@type" {
                 self.violate("unknown", "是未知字段", "is not a known field");
             }

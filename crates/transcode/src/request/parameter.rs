@@ -55,12 +55,8 @@ impl Parameter {
                 Ok(parameter) if is_empty && !parameter.can_be_empty(rules) => {}
                 Ok(parameter) if is_wanted(&parameter)? => found.push(parameter),
                 Err(Miss::Misspelt(field)) => {
-                    let field = field.name();
-                    return Err(refusal(
-                        &name,
-                        &format!("是未知字段，是否应为{field}"),
-                        &format!("is not a known field: did you mean {field}?"),
-                    ));
+                    let (zh, en) = did_you_mean(&field);
+                    return Err(refusal(&name, &zh, &en));
                 }
                 Err(Miss::Unreachable) if !is_empty => {
                     return Err(refusal(
@@ -230,6 +226,15 @@ impl Parameter {
 pub(super) fn refusal(name: &str, zh: &str, en: &str) -> Error {
     let message = Language::current().pick(format!("{name}{zh}"), format!("{name} {en}"));
     Error::invalid(vec![Violation::new(name, "unknown", message)])
+}
+
+/// What is wrong with a name that misspells this field, in Chinese and in English.
+pub(super) fn did_you_mean(field: &FieldDescriptor) -> (String, String) {
+    let field = field.name();
+    (
+        format!("是未知字段，是否应为{field}"),
+        format!("is not a known field: did you mean {field}?"),
+    )
 }
 
 /// Fails if parameters set different fields of a oneof, because only one would arrive.
