@@ -251,7 +251,7 @@ async fn report_readiness(
 impl RegistrationHandle {
     /// Marks the instance as draining, after shutdown has begun, and waits for `delay` so that
     /// callers notice. Returns the registration, to be revoked later; `None` if the instance was
-    /// never registered.
+    /// never registered, or could not be marked and is deregistered instead.
     pub(crate) async fn announce_draining(self, delay: Duration) -> Option<Registration> {
         let registration = match self.task.await {
             Ok(registration) => registration?,
@@ -264,7 +264,10 @@ impl RegistrationHandle {
 
         let announced = registration.update(|instance| instance.status = Status::Draining);
         match timeout(DEREGISTER_TIMEOUT, announced).await {
-            Ok(Ok(())) => sleep(delay).await,
+            Ok(Ok(())) => {
+                sleep(delay).await;
+                return Some(registration);
+            }
             Ok(Err(error)) => {
                 tracing::warn!(
                     %error,
@@ -280,7 +283,8 @@ impl RegistrationHandle {
                 )
             }
         }
-        Some(registration)
+        deregister(registration).await;
+        None
     }
 }
 

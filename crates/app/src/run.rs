@@ -1,12 +1,11 @@
 //! Running until a signal, and the orderly shutdown.
 
-use std::time::Duration;
+use std::{convert::Infallible, future::pending, time::Duration};
 
 use catena_client::cadence;
-use catena_middleware::lifecycle;
-use catena_registry::Registration;
+use catena_middleware::{lifecycle, serve::ServerHandle};
+use catena_registry::{Finishing, Registration};
 use catena_util::task::join_all;
-use parking_lot::Mutex;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     time::{sleep, timeout},
@@ -15,7 +14,7 @@ use tokio::{
 use crate::{
     App, Service, StartError,
     app::Running,
-    registration::{DEREGISTER_TIMEOUT, deregister},
+    registration::{DEREGISTER_TIMEOUT, RegistrationHandle, deregister},
 };
 
 /// Interval between checks whether the store answers.
@@ -55,52 +54,33 @@ impl App {
         }
     }
 
-    /// Stops all services in order: callers learn that the instances are draining, the instances
-    /// are deregistered, the listeners close, running requests end, and the futures of
+    /// Stops all services in order: callers learn that the instances are draining, the listeners
+    /// close, running requests end, the instances are deregistered, and the futures of
     /// [`on_stop`](Self::on_stop) run.
     pub async fn shut_down(&self) {
         self.inner.draining.cancel();
         let Running {
             listeners,
+            stop_timeout,
             registrations,
             on_stop,
             exporter,
         } = std::mem::take(&mut *self.inner.running.lock());
 
-        let delay = self.inner.settings.drain_delay;
-        // Load balancers do not read the registry, but check `/readyz`. They send no requests to a
-        // process that is not ready.
-        let readiness_delay = match self.inner.health.is_ready() && !listeners.is_empty() {
-            true => delay,
-            false => Duration::ZERO,
-        };
+        let draining = self.announce_draining(registrations, &listeners).await;
 
-        // Filled when the instances are marked as draining, and emptied when they are deregistered.
-        let announced: Mutex<Vec<Registration>> = Mutex::default();
-        let announce = async {
-            let registrations = registrations.into_iter();
-            let draining = registrations.map(|handle| handle.announce_draining(delay));
-            let (draining, ()) = tokio::join!(join_all(draining), sleep(readiness_delay));
-            announced.lock().extend(draining.into_iter().flatten());
-        };
-
-        let revoke = async {
-            let registrations = std::mem::take(&mut *announced.lock());
-            join_all(registrations.into_iter().map(deregister)).await;
-            // The listeners close next. If streams and long polls ended earlier, their clients would
-            // connect to this process again.
-            self.inner.closing.cancel();
-        };
-
-        // `announce` itself waits until callers have noticed, so no further delay is needed.
-        lifecycle::shut_down(
-            &self.inner.health,
-            announce,
-            Duration::ZERO,
-            revoke,
-            listeners,
-        )
-        .await;
+        // A new process may start on the same port, and with the same cache file, while this one finishes.
+        self.inner.registry.release_cache_file().await;
+        // If streams and long polls ended earlier, their clients would connect to this process again.
+        self.inner.closing.cancel();
+        tokio::select! {
+            biased;
+            () = lifecycle::finish_requests(listeners) => {}
+            never = self.pass_stop_deadline(stop_timeout) => match never {},
+            never = self.report_finishing(&draining) => match never {},
+        }
+        self.inner.stop_deadline.cancel();
+        join_all(draining.into_iter().map(deregister)).await;
 
         for work in on_stop {
             work.await;
@@ -119,6 +99,43 @@ impl App {
                 "the store does not answer; the keys of this process are deleted when its leases expire"
             );
         }
+    }
+
+    /// Tells callers and load balancers that the process stops, and gives them time to notice. Returns the
+    /// registrations that are now draining.
+    async fn announce_draining(
+        &self,
+        registrations: Vec<RegistrationHandle>,
+        listeners: &[ServerHandle],
+    ) -> Vec<Registration> {
+        let delay = self.inner.settings.drain_delay;
+        // Load balancers do not read the registry, but check `/readyz`. They send no requests to a
+        // process that is not ready.
+        let readiness_delay = match self.inner.health.is_ready() && !listeners.is_empty() {
+            true => delay,
+            false => Duration::ZERO,
+        };
+        lifecycle::start_draining(&self.inner.health, listeners);
+
+        let registrations = registrations.into_iter();
+        let draining = registrations.map(|handle| handle.announce_draining(delay));
+        let (draining, ()) = tokio::join!(join_all(draining), sleep(readiness_delay));
+        draining.into_iter().flatten().collect()
+    }
+
+    async fn pass_stop_deadline(&self, stop_timeout: Duration) -> Infallible {
+        sleep(stop_timeout).await;
+        self.inner.stop_deadline.cancel();
+        pending().await
+    }
+
+    async fn report_finishing(&self, registrations: &[Registration]) -> Infallible {
+        let count = || Finishing::Streams(self.request_metrics().requests_in_flight());
+        let reports = registrations
+            .iter()
+            .map(|registration| registration.report_finishing(count));
+        join_all(reports).await;
+        pending().await
     }
 
     /// Logs when the store stops answering, and when it answers again. Never returns.

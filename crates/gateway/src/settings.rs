@@ -271,7 +271,7 @@ const UNREGISTERED_TIMEOUT: TypedKey<Duration> = Key::duration(
     "unregistered-timeout",
     "20s",
     "Timeout for a silent HTTP response or WebSocket whose instance is down or has left the \
-     registry",
+     registry, but has not closed its port",
 )
 .live()
 .typed();

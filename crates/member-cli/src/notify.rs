@@ -1,6 +1,6 @@
 //! systemd's notification protocol (`sd_notify`): one datagram for each change of state.
 
-use std::{env, io, os::unix::net::UnixDatagram};
+use std::{env, io, os::unix::net::UnixDatagram, time::Duration};
 
 use tracing::warn;
 
@@ -16,6 +16,17 @@ pub const STOPPING: &str = "STOPPING=1";
 /// The services of a supervised process have shut down, and its member keeps running. systemd shows
 /// the text as the status of the unit.
 pub const DRAINED: &str = "STATUS=the services have stopped";
+
+/// The time for the other steps of a shutdown, beside the stop timeout of services.
+const OTHER_STOP_TIME: Duration = Duration::from_secs(30);
+
+/// Reports that the process is about to stop, and that its services need up to `stop_timeout`. systemd
+/// then waits that long, also beyond the `TimeoutStopSec` of the unit.
+pub fn send_stopping(stop_timeout: Duration) {
+    send_state(STOPPING);
+    let micros = (stop_timeout + OTHER_STOP_TIME).as_micros();
+    send_state(&format!("EXTEND_TIMEOUT_USEC={micros}"));
+}
 
 /// Sends a state to the service manager, if there is one. As in etcd, the process continues if that
 /// fails: a shell can have inherited the variable from a unit that has ended.

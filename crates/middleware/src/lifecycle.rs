@@ -154,11 +154,23 @@ pub async fn shut_down(
     revoke: impl Future<Output = ()>,
     listeners: Vec<ServerHandle>,
 ) {
-    health.set(DRAINING, Err("the process is stopping".to_owned()));
-    listeners.iter().for_each(ServerHandle::start_draining);
+    start_draining(health, &listeners);
     announce.await;
     tokio::time::sleep(drain_delay).await;
     revoke.await;
+    finish_requests(listeners).await;
+}
+
+/// The first step of a shutdown: the process is no longer ready, and asks clients not to reuse connections.
+#[doc(hidden)]
+pub fn start_draining(health: &Health, listeners: &[ServerHandle]) {
+    health.set(DRAINING, Err("the process is stopping".to_owned()));
+    listeners.iter().for_each(ServerHandle::start_draining);
+}
+
+/// The last step of a shutdown: closes the listeners, and waits for their connections.
+#[doc(hidden)]
+pub async fn finish_requests(listeners: Vec<ServerHandle>) {
     for listener in &listeners {
         listener.stop_accepting();
     }

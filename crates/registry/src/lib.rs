@@ -41,8 +41,8 @@ pub use discover::{Change, Discovery, ServiceInfo, Snapshot, Updated, Watcher};
 pub use error::{Error, Result};
 pub use layout::{Layout, Override, ServiceSettings};
 pub use model::{
-    Endpoint, Instance, ParseUlidError, Scheme, ServiceName, Status, Ulid, WEIGHT_DEFAULT,
-    WEIGHT_MAX,
+    Endpoint, Finishing, Instance, ParseUlidError, Scheme, ServiceName, Status, Ulid,
+    WEIGHT_DEFAULT, WEIGHT_MAX,
 };
 pub use options::RegistryOptions;
 pub use register::{

@@ -120,6 +120,14 @@ impl Registry {
         self.inner.tasks.wait().await;
     }
 
+    /// Writes the cache file a last time, so that the next process can start before this one has ended.
+    #[doc(hidden)]
+    pub async fn release_cache_file(&self) {
+        if let Some(disk_cache) = &self.inner.disk_cache {
+            disk_cache.release_file().await;
+        }
+    }
+
     /// Whether the store is reachable.
     pub fn is_store_up(&self) -> bool {
         self.inner.store.status.borrow().up

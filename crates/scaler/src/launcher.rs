@@ -127,6 +127,7 @@ impl Launcher {
             format!("--{name}-id={id}"),
             format!("--{name}-advertise="),
             "--cache-file=".to_owned(),
+            format!("--stop-timeout={}ms", self.stop_timeout.as_millis()),
         ]);
     }
 

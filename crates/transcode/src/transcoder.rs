@@ -185,10 +185,11 @@ impl Transcoder {
     ) -> Result<Arc<TranscodedService>> {
         let shared = &*self.shared;
         let app = &shared.app;
+        let is_built_in = method.is_some_and(|method| built_in::takes_method(service, method));
         let (upstreams, open): (_, fn(&App, &str) -> _) =
             if CallRules::of(request.extensions()).assumes_grpc {
                 (&shared.assumed_upstreams, App::assumed_channel)
-            } else if method.is_some_and(|method| built_in::takes_method(service, method)) {
+            } else if is_built_in {
                 (&shared.built_in_upstreams, App::built_in_channel)
             } else {
                 (&shared.upstreams, App::channel)
@@ -200,7 +201,13 @@ impl Transcoder {
         let channel = open(app, service).map_err(Error::internal)?;
         let transport = balanced_transport(channel.clone(), &Outbound::without_limit());
         let instances = move || hash_instances(&channel);
-        let upstream = TranscodedService::new(service, transport, instances, app.closing());
+        // The clients of a built-in service resume their streams at another gateway.
+        let closing = if is_built_in {
+            app.closing()
+        } else {
+            app.stop_deadline()
+        };
+        let upstream = TranscodedService::new(service, transport, instances, closing);
         let upstream = Arc::new(upstream);
         // If several requests get here at once, the last service stays. All share the channel.
         upstreams.rcu(|known| {

@@ -1,12 +1,11 @@
 //! Starts a service.
 
+use std::time::Duration;
+
 use catena_middleware::{
     admit::host::Hosts,
     chain::ChainService,
-    serve::{
-        ConnectionLimits, MoreCertificates, ServeOptions, ServerHandle, ServerTls, Threads,
-        serve_on,
-    },
+    serve::{ConnectionLimits, MoreCertificates, ServeOptions, ServerTls, Threads, serve_on},
 };
 use catena_registry::Scheme;
 use catena_telemetry::trace::Tracer;
@@ -14,6 +13,9 @@ use tokio::net::TcpListener;
 
 use super::App;
 use crate::{ProcessState, RunningService, Service, StartError, registration::Registrant};
+
+/// How long connections stay open after [`App::stop_deadline`].
+const LAST_MESSAGE_TIME: Duration = Duration::from_secs(1);
 
 /// An admin port that is open, but serves no requests yet.
 struct AdminPort {
@@ -128,9 +130,8 @@ impl App {
             prepare(started.clone()).await;
         }
 
-        let handle = serve_routes(options, listener, started.routes.clone(), limits, tls)?;
+        self.serve_routes(options, listener, started.routes.clone(), limits, tls)?;
         let mut running = self.inner.running.lock();
-        running.listeners.push(handle);
         running
             .registrations
             .extend(registrant.map(Registrant::start));
@@ -176,8 +177,7 @@ impl App {
         };
 
         let routes = started.routes.clone();
-        let handle = serve_routes(options, port.listener, routes, limits, port.tls)?;
-        self.inner.running.lock().listeners.push(handle);
+        self.serve_routes(options, port.listener, routes, limits, port.tls)?;
         Ok(started)
     }
 
@@ -192,8 +192,26 @@ impl App {
     ) -> Result<(), StartError> {
         let listener = self.listen(address, flag, false).await?;
         let routes = routes.with_trusted_proxies(self.inner.settings.trusted_proxies.clone());
-        let handle = serve_routes(Threads::Shared.into(), listener, routes, limits, None)?;
-        self.inner.running.lock().listeners.push(handle);
+        Ok(self.serve_routes(Threads::Shared.into(), listener, routes, limits, None)?)
+    }
+
+    /// Serves routes until the process stops. This function is not generic, so the server is compiled
+    /// once, in this crate, and not in every program.
+    fn serve_routes(
+        &self,
+        options: ServeOptions,
+        listener: TcpListener,
+        routes: ChainService<axum::Router>,
+        mut limits: ConnectionLimits,
+        tls: Option<ServerTls>,
+    ) -> std::io::Result<()> {
+        let stop_timeout = self.inner.settings.stop_timeout.unwrap_or(limits.drain);
+        limits.drain = stop_timeout.saturating_add(LAST_MESSAGE_TIME);
+        let handle = serve_on(options, listener, routes, limits, tls)?;
+
+        let mut running = self.inner.running.lock();
+        running.listeners.push(handle);
+        running.stop_timeout = running.stop_timeout.max(stop_timeout);
         Ok(())
     }
 
@@ -204,16 +222,4 @@ impl App {
             .with_authenticator(self.authenticator())
             .with_trusted_proxies(self.inner.settings.trusted_proxies.clone())
     }
-}
-
-/// Serves routes. This function is not generic, so the server is compiled once, in this crate, and
-/// not in every program.
-fn serve_routes(
-    options: ServeOptions,
-    listener: TcpListener,
-    routes: ChainService<axum::Router>,
-    limits: ConnectionLimits,
-    tls: Option<ServerTls>,
-) -> std::io::Result<ServerHandle> {
-    serve_on(options, listener, routes, limits, tls)
 }

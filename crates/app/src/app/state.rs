@@ -1,6 +1,6 @@
 //! Creates an [`App`], and gives access to its parts.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use catena_auth::Authenticator;
 use catena_client::{Kv, Remote};
@@ -60,6 +60,7 @@ pub(crate) struct Inner {
     pub(crate) draining: CancellationToken,
     /// Cancelled when callers have noticed that the process stops.
     pub(crate) closing: CancellationToken,
+    pub(crate) stop_deadline: CancellationToken,
     pub(crate) running: Mutex<Running>,
     #[cfg(feature = "queue")]
     pub(crate) queue: OnceCell<crate::messaging::OpenQueue>,
@@ -69,6 +70,8 @@ pub(crate) struct Inner {
 #[derive(Default)]
 pub(crate) struct Running {
     pub(crate) listeners: Vec<ServerHandle>,
+    /// The longest time that the connections of a listener have to finish.
+    pub(crate) stop_timeout: Duration,
     pub(crate) registrations: Vec<RegistrationHandle>,
     pub(crate) on_stop: Vec<BoxFuture<'static, ()>>,
     pub(crate) exporter: Option<Exporter>,
@@ -158,6 +161,7 @@ impl App {
                 outbound: Outbound::default(),
                 draining: CancellationToken::new(),
                 closing: CancellationToken::new(),
+                stop_deadline: CancellationToken::new(),
                 running: Mutex::default(),
                 #[cfg(feature = "queue")]
                 queue: OnceCell::new(),
@@ -166,7 +170,7 @@ impl App {
     }
 
     /// Runs a future at the end of shutdown, after the last request and before the registry closes.
-    /// The last requests can take up to 30 seconds.
+    /// The last requests can take as long as the [stop timeout](Settings::stop_timeout).
     pub fn on_stop(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.inner.running.lock().on_stop.push(Box::pin(work));
     }
@@ -205,6 +209,19 @@ impl App {
     /// the process stops, so they connect to other instances.
     pub fn closing(&self) -> CancellationToken {
         self.inner.closing.clone()
+    }
+
+    /// Cancelled when the stop timeout has passed. A stream then has a second to tell its client that it
+    /// is cut off. Streams that no other instance can resume wait for this, and not for
+    /// [`closing`](Self::closing).
+    pub fn stop_deadline(&self) -> CancellationToken {
+        self.inner.stop_deadline.clone()
+    }
+
+    /// How long the open requests of the started services may take to finish at shutdown.
+    #[doc(hidden)]
+    pub fn stop_timeout(&self) -> Duration {
+        self.inner.running.lock().stop_timeout
     }
 
     /// The accepted values of the `Host` header. With authentication, all values are accepted,

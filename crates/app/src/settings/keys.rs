@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catena_middleware::{Language, client_address::TrustedProxies};
+use catena_middleware::{Language, client_address::TrustedProxies, serve::ConnectionLimits};
 use catena_telemetry::log::Format;
 
 use super::{Key, Settings, TypedKey, Values, parse};
@@ -115,7 +115,23 @@ static SERVICE: [Field; 5] = [
 ];
 
 /// The settings of the process.
-static PROCESS: [Field; 28] = [
+static PROCESS: [Field; 29] = [
+    Field {
+        topic: "Instance",
+        key: Key::new(
+            "stop-timeout",
+            "TIME",
+            "Time for open requests, streams and WebSockets to finish when this process is stopped",
+        )
+        .parse(|text| parse::duration_between(text, "0s", "24h")),
+        get: |s| {
+            format!(
+                "{:?}",
+                s.stop_timeout.unwrap_or(ConnectionLimits::HTTP.drain)
+            )
+        },
+        set: |s, text| s.stop_timeout = catena_text::duration(text).ok(),
+    },
     Field {
         topic: "Instance",
         key: Key::new(

@@ -50,6 +50,8 @@ pub struct Settings {
     pub(crate) log: LogConfig,
     pub(crate) traces: TraceSettings,
     pub(crate) drain_delay: Duration,
+    /// Replaces the time in the connection limits of each service.
+    pub(crate) stop_timeout: Option<Duration>,
     pub(crate) config: Value,
     pub(crate) layouts: Option<Vec<Layout>>,
     /// The address of this machine for other machines, if it is known without a default route.
@@ -103,6 +105,7 @@ impl Settings {
             log: LogConfig::default(),
             traces: TraceSettings::from_environment(),
             drain_delay: PROPAGATION,
+            stop_timeout: None,
             config: Value::Object(serde_json::Map::new()),
             layouts: None,
             host: None,
@@ -326,6 +329,13 @@ impl Settings {
     #[must_use]
     pub fn drain_delay(mut self, delay: Duration) -> Self {
         self.drain_delay = delay;
+        self
+    }
+
+    /// Sets how long open requests and streams may take to finish at shutdown. Default: 30 seconds.
+    #[must_use]
+    pub fn stop_timeout(mut self, timeout: Duration) -> Self {
+        self.stop_timeout = Some(timeout);
         self
     }
 

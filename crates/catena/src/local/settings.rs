@@ -98,6 +98,8 @@ impl Mode {
             set("trace-sampling", "1");
         }
 
+        // Ctrl-C should not wait long for a stream in some browser.
+        set("stop-timeout", "5s");
         if self == Self::Dev {
             set("log-level", "warn");
             set("log-format", "console");

@@ -8,7 +8,10 @@ use catena_client::Kv;
 use catena_collector::Relay;
 use catena_mesh::ControlPlane;
 use catena_mesh_control::Sidecar;
-use catena_registry::{Registration, RegistrationState, Registry, Status};
+use catena_registry::{
+    Endpoint, Finishing, Registration, RegistrationState, Registry, Scheme, Status,
+};
+use catena_util::platform::connections_at;
 use tokio::{
     process::Command,
     time::{sleep, timeout},
@@ -96,15 +99,27 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
     };
 
     let shutdown = async {
+        let mut drained = None;
         if let (Some(registration), End::Signal | End::CertificatesRenewed) = (&registration, end) {
-            tokio::select! {
-                () = drain(registration, settings.drain_delay) => {}
-                () = exited(program.as_mut()) => {}
-            }
+            drained = tokio::select! {
+                is_drained = drain(registration, settings.drain_delay) => is_drained.then_some(registration),
+                () = exited(program.as_mut()) => None,
+            };
         }
 
-        deregister(&registry).await;
-        let code = stop(program.as_mut(), end).await;
+        let code = if let Some(registration) = drained {
+            let endpoint = &settings.health.endpoint;
+            let code = tokio::select! {
+                biased;
+                code = stop(program.as_mut(), end) => code,
+                never = registration.report_finishing(|| still_open(endpoint)) => match never {},
+            };
+            deregister(&registry).await;
+            code
+        } else {
+            deregister(&registry).await;
+            stop(program.as_mut(), end).await
+        };
 
         // The program may call other services until it has exited.
         if let Some(sidecar) = sidecar {
@@ -248,20 +263,34 @@ async fn bypassed(settings: &Settings) {
     );
 }
 
-/// Marks the instance as draining, and waits for `delay` so that callers notice. An instance that
-/// has never been healthy has no callers.
-async fn drain(registration: &Registration, delay: Duration) {
+/// Marks the instance as draining, and waits for `delay` so that callers notice. Returns whether it is
+/// marked. An instance that has never been healthy has no callers.
+async fn drain(registration: &Registration, delay: Duration) -> bool {
     if registration.instance().status == Status::Starting {
-        return;
+        return false;
     }
     tracing::info!("draining");
     let marked = registration.update(|instance| instance.status = Status::Draining);
     match timeout(STORE_TIMEOUT, marked).await {
-        Ok(Ok(())) => sleep(delay).await,
+        Ok(Ok(())) => {
+            sleep(delay).await;
+            return true;
+        }
         Ok(Err(error)) => tracing::warn!(%error, "cannot mark the instance as draining"),
         Err(_elapsed) => {
             tracing::warn!("cannot mark the instance as draining: the store does not answer");
         }
+    }
+    false
+}
+
+/// What a stopping program has open. It closes its idle connections, and in HTTP/1.1 each of the others
+/// has one response.
+fn still_open(endpoint: &Endpoint) -> Finishing {
+    let connections = connections_at(endpoint.port);
+    match endpoint.scheme {
+        Scheme::Http | Scheme::Https => Finishing::Streams(connections),
+        Scheme::Grpc | Scheme::Grpcs => Finishing::Connections(connections),
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! starting ──► up ◄──► down       by the health check; only `up` gets requests
 //!
-//! at SIGTERM or SIGINT:  draining ─► wait for callers ─► deregister ─► SIGTERM ─► SIGKILL
+//! at SIGTERM or SIGINT:  draining ─► wait for callers ─► SIGTERM ─► SIGKILL ─► deregister
 //! if the command exits:  deregister ─► exit with its code
 //! ```
 //!

@@ -5,7 +5,7 @@ use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::{instance_id, module};
 use catena_config::is_valid_name;
-use catena_middleware::lifecycle::PROPAGATION;
+use catena_middleware::{lifecycle::PROPAGATION, serve::ConnectionLimits};
 use catena_registry::{
     Endpoint, Instance, RegisterOptions, RegistryOptions, ServiceName, Status, WEIGHT_DEFAULT,
     channel::{Identity, Roots, TlsOptions},
@@ -20,7 +20,7 @@ use crate::remote_store::{RemoteStore, TlsFiles};
 
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
 const DEFAULT_HEALTH_INTERVAL: Duration = Duration::from_secs(2);
-const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_STOP_TIMEOUT: Duration = ConnectionLimits::HTTP.drain;
 
 /// The longest time in a flag. Deadlines are computed from these times, and must not overflow.
 const TIME_MAX: Duration = Duration::from_secs(24 * 3600);

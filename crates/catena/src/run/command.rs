@@ -133,7 +133,7 @@ pub(crate) async fn serve(
     tracing::info!("shutting down");
     // A member that has stopped by itself may heal under this process id, and systemd would kill it.
     if let StopCause::Requested(_) = cause {
-        notify::send_state(notify::STOPPING);
+        notify::send_stopping(services.app().stop_timeout());
     }
 
     let mut shutdown = pin!(services.shut_down());

@@ -15,7 +15,7 @@ use super::{
     plan::{MEMBERS_MAX, Plan},
     ports, report,
     spec::ProcessSpec,
-    supervisor::{ProcessEvent, STOP_TIMEOUT, StopLevel, Supervisor},
+    supervisor::{ProcessEvent, StopLevel, Supervisor},
 };
 use crate::{local::ServiceFlags, shutdown::StopRequests};
 
@@ -184,7 +184,7 @@ async fn run(plan: Plan) -> Result<ExitCode> {
                     let services = processes.iter().filter(|process| process.has_services);
                     draining = services.map(|process| process.name.as_str()).collect();
                     draining.retain(|name| !removed.iter().any(|removed| removed == name));
-                    drain_deadline = Some(Instant::now() + STOP_TIMEOUT);
+                    drain_deadline = Some(Instant::now() + plan.stop_timeout());
                 }
                 crate::print(&report::stopping(next, request));
                 stop.send_replace(next);

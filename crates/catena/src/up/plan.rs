@@ -5,6 +5,7 @@ use std::{
     collections::BTreeMap,
     fs, io,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -39,6 +40,10 @@ const MEMBER_COUNT_FILE: &str = "members";
 
 /// Directory below the data directory for the certificate of the gateways.
 const TLS_DIR: &str = "tls";
+
+/// Time for a member to transfer its leadership and stop, and for the steps of a shutdown other than
+/// `--stop-timeout`.
+const OTHER_STOP_TIME: Duration = Duration::from_secs(15);
 
 /// Everything that `catena up` starts.
 #[derive(Debug)]
@@ -140,6 +145,7 @@ impl Plan {
                     log: services.log.clone(),
                     member_dir: None,
                     has_services: true,
+                    stop_timeout: self.stop_timeout(),
                 }
             }));
         }
@@ -165,7 +171,16 @@ impl Plan {
             log: member.log.clone(),
             member_dir: Some(member.data_dir.clone()),
             has_services: self.store == StoreKind::Catena && services.is_some(),
+            stop_timeout: self.stop_timeout(),
         }
+    }
+
+    /// The time for the services to shut down, or for a member to stop.
+    pub(super) fn stop_timeout(&self) -> Duration {
+        let services = self.services.first();
+        let of_streams = services.map(|services| services.values.text("stop-timeout"));
+        let of_streams = of_streams.and_then(|text| catena_text::duration(text).ok());
+        of_streams.unwrap_or_default() + OTHER_STOP_TIME
     }
 
     /// Checks that every port is free and has only one use, before anything is started.

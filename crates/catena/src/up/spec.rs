@@ -1,6 +1,6 @@
 //! The processes of a local cluster, and the store that they use.
 
-use std::{fmt, net::IpAddr, path::PathBuf};
+use std::{fmt, net::IpAddr, path::PathBuf, time::Duration};
 
 use catena_app::module::Values;
 use catena_gateway::{admin, nacos};
@@ -127,6 +127,8 @@ pub(super) struct ProcessSpec {
     pub(super) member_dir: Option<PathBuf>,
     /// Whether the process runs services. They are stopped before any member.
     pub(super) has_services: bool,
+    /// The time after which a process that is stopping is killed.
+    pub(super) stop_timeout: Duration,
 }
 
 impl ProcessSpec {

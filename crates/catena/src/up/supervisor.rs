@@ -44,9 +44,6 @@ const RESTART_PAUSE_MAX: Duration = Duration::from_secs(16);
 /// After running this long, a member counts as healthy, and its next pause is the shortest again.
 const HEALTHY_AFTER: Duration = Duration::from_secs(30);
 
-/// Time for a member to transfer its leadership and stop, and for services to shut down.
-pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(15);
-
 /// A log file larger than this is renamed when its process starts, and replaces the one renamed
 /// before. So the logs of a process take at most twice this size, plus what one run writes.
 const LOG_BYTES_MAX: u64 = 64 << 20;
@@ -277,7 +274,7 @@ impl Supervisor {
                     is_draining = true;
                     if self.process.has_services && self.process.member_dir.is_none() {
                         drop(stdin);
-                        return RunResult::Stopped(stop_child(child, &self.stop).await);
+                        return RunResult::Stopped(stop_child(child, &self.stop, self.process.stop_timeout).await);
                     }
                     if let Some(pipe) = stdin.as_mut().filter(|_| self.process.has_services) {
                         // An error means that the process has already ended.
@@ -287,7 +284,7 @@ impl Supervisor {
                 () = reached(&self.stop, StopLevel::Stop) => {
                     drop(stdin);
                     self.ask_to_stop(&child);
-                    return RunResult::Stopped(stop_child(child, &self.stop).await);
+                    return RunResult::Stopped(stop_child(child, &self.stop, self.process.stop_timeout).await);
                 }
             }
         }
@@ -301,11 +298,14 @@ async fn reached(channel: &watch::Receiver<StopLevel>, stop: StopLevel) {
     let _ending = channel.wait_for(|level| *level >= stop).await;
 }
 
-/// Waits for a process that is stopping. Kills it at [`StopLevel::Kill`], or after
-/// [`STOP_TIMEOUT`].
-async fn stop_child(mut child: Child, stop: &watch::Receiver<StopLevel>) -> Option<ExitStatus> {
+/// Waits for a process that is stopping. Kills it at [`StopLevel::Kill`], or after `limit`.
+async fn stop_child(
+    mut child: Child,
+    stop: &watch::Receiver<StopLevel>,
+    limit: Duration,
+) -> Option<ExitStatus> {
     tokio::select! {
-        status = timeout(STOP_TIMEOUT, child.wait()) => {
+        status = timeout(limit, child.wait()) => {
             if let Ok(status) = status {
                 return status.ok();
             }
@@ -368,6 +368,7 @@ mod tests {
             log: dir.path().join("infra1.log"),
             member_dir: None,
             has_services: false,
+            stop_timeout: Duration::from_secs(15),
         };
 
         let (events, _received) = mpsc::channel(1);

@@ -43,7 +43,8 @@ impl InitialLoad {
     }
 
     /// Starts following the store, and waits for its documents. If the store does not answer in
-    /// time, the last good configuration is used.
+    /// time, the last good configuration is used until it does. So a process that starts after a restore
+    /// gets the restored documents.
     pub(crate) async fn from_store(
         options: &StoreOptions,
         sender: &mpsc::Sender<SourceUpdate>,
@@ -56,12 +57,7 @@ impl InitialLoad {
         let watcher = StoreWatcher {
             kv: options.kv.clone(),
             scope: options.scope()?,
-            last_run: last_good
-                .documents
-                .iter()
-                .map(|document| (**document).clone())
-                .collect(),
-            stored: StoredDocuments::empty_at(last_good.position),
+            stored: StoredDocuments::default(),
             next_revisions: Vec::new(),
         };
 

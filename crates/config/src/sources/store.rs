@@ -55,9 +55,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 pub(crate) struct StoreWatcher {
     pub(crate) kv: Arc<dyn Kv>,
     pub(crate) scope: Scope,
-    /// The documents of the last run. If the store has lost documents since, these are used in
-    /// their place.
-    pub(crate) last_run: Vec<Document>,
     pub(crate) stored: StoredDocuments,
     /// The next revision of each watch, in the order of [`keys`](Self::keys) of [`WATCHED_KINDS`].
     /// Empty if everything must be read first.
@@ -180,16 +177,12 @@ impl StoreWatcher {
 
         if self.stored.is_lost_in(&stored) {
             info!("the store has lost configuration documents; this process keeps using them");
-            let known = self.stored.documents(&self.scope);
-            let last_run = std::mem::take(&mut self.last_run);
-            let before = if known.is_empty() { last_run } else { known };
-            stored.keep_lost(&self.scope, before);
+            stored.keep_lost(&self.scope, self.stored.documents(&self.scope));
         } else {
             // Documents that were lost earlier stay in use until the store changes them.
             stored.carry_over_lost(&self.scope, std::mem::take(&mut self.stored));
         }
 
-        self.last_run.clear();
         self.stored = stored;
         self.next_revisions = vec![position.revision + 1; self.keys(&WATCHED_KINDS).count()];
         Ok(histories)

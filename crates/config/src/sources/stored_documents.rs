@@ -96,7 +96,8 @@ pub(crate) struct ParsedKey<'a> {
 
 impl StoredDocuments {
     /// No documents, as of a position.
-    pub(crate) fn empty_at(position: StorePosition) -> Self {
+    #[cfg(test)]
+    fn empty_at(position: StorePosition) -> Self {
         Self {
             position,
             ..Self::default()

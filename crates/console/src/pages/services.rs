@@ -8,7 +8,7 @@ use catena_collector::{
     topology::{Node, NodeKind, Topology},
 };
 use catena_middleware::Result;
-use catena_registry::{Instance, Status, discover::UnreadableKey};
+use catena_registry::{Finishing, Instance, Status, discover::UnreadableKey};
 use catena_util::task::join_all;
 use maud::{Html, html};
 
@@ -147,6 +147,16 @@ fn lost_badge() -> Html {
 }
 
 pub(crate) fn state(instance: &Instance) -> Html {
+    if let Some(open) = Finishing::of(instance) {
+        let (number, unit) = match open {
+            Finishing::Streams(1) => (1, t("stream", "个流")),
+            Finishing::Streams(number) => (number, t("streams", "个流")),
+            Finishing::Connections(1) => (1, t("connection", "个连接")),
+            Finishing::Connections(number) => (number, t("connections", "个连接")),
+        };
+        let text = format!("{} {number} {unit}", t("finishing", "正在完成"));
+        return badge(Tone::Warning, &text);
+    }
     match instance.status {
         _ if !instance.enabled => badge(Tone::Bad, t("disabled", "已禁用")),
         Status::Up => badge(Tone::Good, t("up", "正常")),
@@ -217,6 +227,12 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
     Ok(Page::new(&name, content))
 }
 
+/// The labels of an instance, without those that [`state`] shows.
+fn labels(instance: &Instance) -> impl Iterator<Item = (&String, &String)> {
+    let labels = instance.metadata.iter();
+    labels.filter(|(name, _)| !Finishing::LABELS.contains(&name.as_str()))
+}
+
 pub(super) fn registered(instances: &[Arc<Instance>], node: Option<&Node>, user: &User) -> Html {
     let rows = html! {
         @for instance in instances {
@@ -228,7 +244,7 @@ pub(super) fn registered(instances: &[Arc<Instance>], node: Option<&Node>, user:
                         @for endpoint in &instance.endpoints { (hide(&endpoint.to_string())) " " }
                         @if !instance.version.is_empty() { (t("version ", "版本 ")) (instance.version) " " }
                         (instance.zone.as_deref().unwrap_or_default())
-                        @for (name, value) in &instance.metadata { " " (name) "=" (hide_value(name.as_bytes(), value.as_bytes())) }
+                        @for (name, value) in labels(instance) { " " (name) "=" (hide_value(name.as_bytes(), value.as_bytes())) }
                     }
                 }
                 td { (state(instance)) }

@@ -2,10 +2,13 @@
 
 use anyhow::{Result, bail};
 use catena_app::module::built_in;
-use catena_registry::{Instance, Status};
+use catena_registry::{Finishing, Instance, Status};
 
 /// What callers see of an instance.
 pub(super) fn state(instance: &Instance) -> String {
+    if let Some(open) = Finishing::of(instance) {
+        return format!("{}, {open}", status_word(instance.status));
+    }
     let enabled = if instance.enabled { "" } else { ", disabled" };
     format!(
         "{}, weight {}{enabled}",
@@ -47,7 +50,8 @@ pub(super) fn has_attributes(instance: &Instance) -> bool {
 /// The labels that users have set.
 fn labels(instance: &Instance) -> impl Iterator<Item = (&String, &String)> {
     let labels = instance.metadata.iter();
-    labels.filter(|(name, _)| *name != built_in::LABEL)
+    labels
+        .filter(|(name, _)| *name != built_in::LABEL && !Finishing::LABELS.contains(&name.as_str()))
 }
 
 pub(super) fn row(instance: &Instance) -> [String; COLUMNS.len()] {

@@ -46,6 +46,9 @@ fn unit(program: &Program, description: &Description) -> String {
     if let Some(check) = &program.entry.health {
         words.push(format!("--health={check}"));
     }
+    if let Some(time) = &program.entry.stop_timeout {
+        words.push(format!("--stop-timeout={time}"));
+    }
     if description.renews() {
         for holder in program.holders(description.namespace()) {
             let file = holder.certificate_file();

@@ -48,8 +48,10 @@ pub(super) fn manifest(cluster: &Cluster<'_>) -> Manifest {
 pub(super) fn workload(cluster: &Cluster<'_>, module: &dyn Module) -> Workload {
     let options = cluster.options;
     let name = module.registered_name();
+    let stop_timeout = cluster.settings.text("stop-timeout");
     let mut workload = Workload {
         name,
+        stop_timeout: stop_timeout.and_then(|text| catena_text::duration(&text).ok()),
         replicas: Some(2),
         cores: 0.1,
         args: vec!["run".to_owned(), module.name().to_owned()],

@@ -1,5 +1,8 @@
 //! [`Workload`]: the pods of the store or of a service, with their Service and disruption budget.
 
+use std::time::Duration;
+
+use catena_middleware::serve::ConnectionLimits;
 use serde_json::{Value, json};
 
 use super::{manifest::quantity, options::Options};
@@ -12,6 +15,9 @@ const USER_ID: u32 = 65532;
 /// Where a pod of a StatefulSet has its own volume.
 pub(super) const DATA_DIR: &str = "/data";
 
+/// The time for the other steps of a shutdown, beside the stop timeout.
+const OTHER_STOP_SECS: u64 = 30;
+
 /// A Deployment or a StatefulSet with one container.
 #[derive(Default)]
 pub(super) struct Workload {
@@ -21,6 +27,8 @@ pub(super) struct Workload {
     /// The size of the volume at [`DATA_DIR`], which makes it a StatefulSet.
     pub(super) storage: Option<&'static str>,
     pub(super) cores: f64,
+    /// The value of `--stop-timeout`, if it is set.
+    pub(super) stop_timeout: Option<Duration>,
 
     pub(super) args: Vec<String>,
     pub(super) variables: Vec<Value>,
@@ -208,10 +216,11 @@ impl Workload {
             container["resources"] = self.resources();
         }
 
+        let stop_timeout = self.stop_timeout.unwrap_or(ConnectionLimits::HTTP.drain);
         let mut spec = json!({
             // The variables for Services would begin with CATENA_, as settings do.
             "enableServiceLinks": false,
-            "terminationGracePeriodSeconds": 60,
+            "terminationGracePeriodSeconds": stop_timeout.as_secs() + OTHER_STOP_SECS,
             "securityContext": {
                 "runAsNonRoot": true,
                 "seccompProfile": {"type": "RuntimeDefault"},

@@ -27,6 +27,10 @@ pub struct ProgramEntry {
     /// Health check, as for `catena register`: a path for HTTP GET, tcp or grpc
     #[arg(long, value_name = "CHECK")]
     pub(crate) health: Option<String>,
+    /// Time for the program to finish its requests and streams when it is stopped [default: 30s]
+    #[arg(long, value_name = "TIME")]
+    #[serde(rename = "stop-timeout")]
+    pub(crate) stop_timeout: Option<String>,
     /// The program on its machine, with its arguments
     #[arg(last = true, required = true)]
     #[serde(deserialize_with = "catena_util::de::words")]
@@ -57,6 +61,8 @@ pub(crate) enum ProgramError {
         "invalid health check of the program {0}: expected a path such as /healthz, tcp or grpc"
     )]
     HealthCheck(String),
+    #[error("invalid stop-timeout of the program {0}: {1}")]
+    StopTimeout(String, String),
     #[error(
         "invalid URL of the program {0}: expected https://, grpcs://, http:// or grpc://, and HOST:PORT"
     )]
@@ -73,6 +79,9 @@ impl ProgramEntry {
         if let Some(check) = &self.health {
             text += &format!("health = {}\n", quoted(check));
         }
+        if let Some(time) = &self.stop_timeout {
+            text += &format!("stop-timeout = {}\n", quoted(time));
+        }
         text += &format!("command = {}\n", quoted_list(&self.command));
         text
     }
@@ -86,6 +95,11 @@ impl Program {
         }
         if !entry.health.as_deref().is_none_or(is_health_check) {
             return Err(ProgramError::HealthCheck(entry.name));
+        }
+        if let Some(time) = &entry.stop_timeout
+            && let Err(cause) = catena_app::module::parse::duration_between(time, "0s", "24h")
+        {
+            return Err(ProgramError::StopTimeout(entry.name, cause));
         }
 
         let url = catena_text::trim(&entry.url).to_ascii_lowercase();

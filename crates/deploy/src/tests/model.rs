@@ -65,6 +65,7 @@ fn programs_need_a_free_name_and_a_url() {
         (valid.clone() + &program("web", "GRPC://b:1/"), ACCEPTED),
         (valid.clone() + &program("web", "http://A:2"), "twice"),
         (valid.clone() + "health = 'udp'", "invalid health check"),
+        (valid.clone() + "stop-timeout = '25h'", "expected 0s to 24h"),
         (valid.replace("run", ""), "has no command"),
         (program("web", "ftp://a:1"), "invalid URL"),
         (program(&"w".repeat(26), "http://a:1"), "too long"),

@@ -37,6 +37,6 @@ pub(super) struct Shared {
     pub(super) options: RouteOptions,
     pub(super) transcoder: Transcoder,
     pub(super) compression: Compression,
-    pub(super) closing: CancellationToken,
+    pub(super) stop_deadline: CancellationToken,
     pub(super) vouchers: Option<Arc<Vouchers>>,
 }

@@ -135,7 +135,7 @@ impl Routing {
             options,
             transcoder: self.transcoder.clone(),
             compression: self.compression.clone(),
-            closing: self.app.closing(),
+            stop_deadline: self.app.stop_deadline(),
             vouchers: Vouchers::of(settings.listed()),
         });
 

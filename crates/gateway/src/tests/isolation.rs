@@ -48,6 +48,26 @@ async fn waiting_requests_leave_room_for_others() {
 
 /// G12.
 #[tokio::test]
+async fn failing_path_leaves_the_other_paths_of_a_catch_all_route_open() {
+    let gateway = TestGateway::start().await;
+    let router = Router::new()
+        .route("/reports", get(async || StatusCode::SERVICE_UNAVAILABLE))
+        .route("/cart", get(async || "full"));
+    let _service = gateway.service(("shop", ""), router).await;
+    gateway.set_routes(json!([{"path": "/{*rest}", "service": "shop"}]));
+    gateway.wait_for("/cart").await;
+
+    let mut client = gateway.client().await;
+    for _ in 0..30 {
+        for _ in 0..4 {
+            assert_eq!(client.call("GET", "/reports", None).await.status, 503);
+        }
+        assert_eq!(client.call("GET", "/cart", None).await.body, "full");
+    }
+}
+
+/// G12.
+#[tokio::test]
 async fn failing_route_leaves_the_other_routes_of_its_upstream_open() {
     for instances in [1, 3] {
         let gateway = TestGateway::start().await;

@@ -60,5 +60,6 @@ mod revocations;
 mod rule_bypasses;
 mod sites;
 mod step_order;
+mod stopping;
 mod survey;
 mod verified_headers;

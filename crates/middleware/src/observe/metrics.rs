@@ -91,6 +91,12 @@ impl RequestMetrics {
         routes.get(name).cloned()
     }
 
+    /// The number of requests whose responses have not ended.
+    pub fn requests_in_flight(&self) -> usize {
+        let count = self.http_in_flight.get() + self.grpc_in_flight.get();
+        count.try_into().unwrap_or_default()
+    }
+
     pub(super) fn start(&self, protocol: Protocol) {
         self.in_flight(protocol).inc();
     }

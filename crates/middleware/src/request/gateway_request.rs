@@ -18,6 +18,9 @@ use parking_lot::Mutex;
 pub trait ConfiguredRoute: Send + Sync {
     /// Changes the headers of each response, including the gateway's own errors.
     fn finish(&self, status: StatusCode, headers: &mut HeaderMap);
+
+    /// Whether the route serves all paths below some prefix.
+    fn is_catch_all(&self) -> bool;
 }
 
 /// The pages that a site shows to browsers in place of the gateway's own errors.
@@ -77,6 +80,11 @@ impl GatewayRequest {
     /// Records the configured route.
     pub fn set_route(&self, route: Arc<dyn ConfiguredRoute>) {
         self.route.get_or_init(|| route);
+    }
+
+    /// Whether the request has a configured route that serves all paths below some prefix.
+    pub fn has_catch_all_route(&self) -> bool {
+        self.route.get().is_some_and(|route| route.is_catch_all())
     }
 
     /// Records the pages for errors.

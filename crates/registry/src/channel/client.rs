@@ -86,10 +86,10 @@ impl Client {
             slot,
             (idle / 4).clamp(SWEEP_MIN, SWEEP_MAX),
             move |views| {
-                let alive = views
+                let used = views
                     .iter()
-                    .filter(|view| view.instance.status != Status::Down);
-                let listed: HashSet<_> = alive.map(|view| view.key.0).collect();
+                    .filter(|view| keeps_connections(protocol, view.instance.status));
+                let listed: HashSet<_> = used.map(|view| view.key.0).collect();
                 swept.retain(idle, &|key| listed.contains(&key));
             },
         );
@@ -325,5 +325,15 @@ impl Attempts for DefaultAttempts<'_> {
     fn wait(&self, _output: &Self::Output, backoff: Duration) -> Option<Duration> {
         let is_in_time = |deadline| Instant::now() + backoff < deadline;
         self.call.deadline.is_none_or(is_in_time).then_some(backoff)
+    }
+}
+
+/// Whether the idle connections to an instance stay open. Many HTTP/1.1 servers wait for them when they
+/// stop. A gRPC server closes them itself.
+fn keeps_connections(protocol: Protocol, status: Status) -> bool {
+    match status {
+        Status::Down => false,
+        Status::Draining => matches!(protocol, Protocol::Grpc),
+        Status::Starting | Status::Up => true,
     }
 }

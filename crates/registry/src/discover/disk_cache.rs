@@ -59,8 +59,8 @@ struct Service {
 #[derive(Debug)]
 pub(crate) struct DiskCache {
     path: PathBuf,
-    /// Locks the file against other processes.
-    _lock: File,
+    /// Locks the file against other processes. `None` once the file is left to them.
+    lock: tokio::sync::Mutex<Option<File>>,
     /// The services by name. At first as read from the file.
     services: Mutex<BTreeMap<String, Service>>,
     changed: Notify,
@@ -117,7 +117,7 @@ impl DiskCache {
         }
         Ok(Self {
             path: path.to_owned(),
-            _lock: lock,
+            lock: Some(lock).into(),
             services: Mutex::new(services),
             changed: Notify::new(),
         })
@@ -171,13 +171,24 @@ impl DiskCache {
             }
             tokio::select! {
                 () = closing.cancelled() => break,
-                () = sleep(WRITE_DELAY) => self.clone().write().await,
+                () = sleep(WRITE_DELAY) => self.write(self.lock.lock().await.as_ref()).await,
             }
         }
-        self.write().await;
+        self.release_file().await;
     }
 
-    async fn write(self: Arc<Self>) {
+    /// Writes the file a last time, and lets another process use it.
+    pub(crate) async fn release_file(&self) {
+        let mut lock = self.lock.lock().await;
+        self.write(lock.as_ref()).await;
+        *lock = None;
+    }
+
+    /// Writes the file, if this process still has its lock.
+    async fn write(&self, lock: Option<&File>) {
+        if lock.is_none() {
+            return;
+        }
         let services = {
             let mut services = self.services.lock();
             services.retain(|_, service| !service.is_expired());
@@ -279,7 +290,7 @@ mod tests {
 
         disk_cache.save(&user(), &snapshot());
         disk_cache.release(&user());
-        disk_cache.write().await;
+        disk_cache.release_file().await;
 
         let services = read(&path).unwrap();
         let names: Vec<&str> = services.keys().map(String::as_str).collect();

@@ -176,6 +176,11 @@ impl ServiceWatch {
 
     /// Follows the service until the future is dropped.
     pub(crate) async fn run(mut self) {
+        // The first read would only wait for its timeout.
+        if self.disk_cache.is_some() && !self.store_status.borrow().up {
+            self.publish_cached();
+        }
+
         let mut history = History::Same;
         loop {
             self.read_until_done(history).await;
@@ -481,8 +486,7 @@ impl ServiceWatch {
         self.set_view(snapshot);
     }
 
-    /// Publishes the cached state after the first failed attempt to read the store. It remains
-    /// until the store has been read.
+    /// Publishes the cached state when the store has failed. It remains until the store has been read.
     fn publish_cached(&mut self) {
         if self.views.borrow().first_read_done {
             return;

@@ -18,7 +18,7 @@ mod schedule;
 #[doc(hidden)]
 pub use once::check_once;
 #[doc(hidden)]
-pub use probe::{Failure, TRACE_ID, accepts_connection, unsampled_headers};
+pub use probe::{Failure, TRACE_ID, accepts_connection, refuses_connection, unsampled_headers};
 use std::{
     collections::{HashMap, VecDeque},
     pin::pin,

@@ -253,6 +253,13 @@ pub async fn accepts_connection(endpoint: &Endpoint) -> Result<(), Failure> {
     connected.map(drop).map_err(no_answer)
 }
 
+/// Whether the machine of an endpoint answers that nothing listens there. The caller sets a timeout.
+#[doc(hidden)]
+pub async fn refuses_connection(endpoint: &Endpoint) -> bool {
+    let connected = catena_http_client::connect(&endpoint.host, endpoint.port).await;
+    connected.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+}
+
 /// Encodes the request as a gRPC message.
 fn encode_request(service: &str) -> Bytes {
     let request = HealthCheckRequest {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Instance, ServiceName, Status, WEIGHT_MAX};
+use crate::{Finishing, Instance, ServiceName, Status, WEIGHT_MAX};
 
 /// Replaces fields that an instance reports about itself. `None` leaves the instance's own value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +34,10 @@ impl Override {
         instance.enabled = self.enabled.unwrap_or(instance.enabled);
         let weight = self.weight.map(|weight| weight.min(WEIGHT_MAX));
         instance.weight = weight.unwrap_or(instance.weight);
-        instance.status = self.status.unwrap_or(instance.status);
+        // An instance that is stopping takes no calls, whatever an operator has set before.
+        if Finishing::of(instance).is_none() {
+            instance.status = self.status.unwrap_or(instance.status);
+        }
     }
 }
 

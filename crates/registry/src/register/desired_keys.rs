@@ -9,15 +9,17 @@
 //! - its value, in any other layout, equals ours. It then contains our own address, at which no
 //!   other process can listen.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use catena_client::{
     pb::{Compare, KeyValueView, PutRequest, RequestOp, TxnRequest, TxnResponse},
     request::{self, Operation},
 };
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 
 use crate::{
-    Instance, Layout, Ulid,
+    Finishing, Instance, Layout, Ulid,
     layout::{EntryKind, StoredOverride},
 };
 
@@ -34,6 +36,7 @@ pub(crate) struct Copies {
 pub(crate) struct DesiredKeys {
     lease: i64,
     epoch: Ulid,
+    is_finishing: bool,
     keys: Vec<DesiredKey>,
     /// Keys whose names contain the id of an earlier lease. Every write deletes these keys.
     earlier_lease_keys: Vec<Bytes>,
@@ -126,6 +129,7 @@ impl DesiredKeys {
         Self {
             lease,
             epoch: instance.epoch,
+            is_finishing: Finishing::of(instance).is_some(),
             earlier_lease_keys: earlier_lease_keys.collect(),
             keys: layouts
                 .iter()
@@ -201,6 +205,9 @@ impl DesiredKeys {
                         state = KeyState::OutOfSync;
                     }
                 }
+                Some(kv) if desired.present && !self.is_finishing && is_finishing(desired, kv) => {
+                    state = KeyState::OutOfSync;
+                }
                 Some(kv) if desired.present => {
                     return KeyState::Conflict(conflicting_key(desired, kv));
                 }
@@ -248,6 +255,22 @@ fn unchanged(desired: &DesiredKey, observed: &Option<KeyValueView>) -> Compare {
         Some(kv) => request::modified_at(desired.key.clone(), kv.mod_revision),
         None => request::absent(desired.key.clone()),
     }
+}
+
+/// Whether a key is that of an instance which only finishes its streams. Other layouts have no key for
+/// such an instance.
+fn is_finishing(desired: &DesiredKey, kv: &KeyValueView) -> bool {
+    #[derive(Deserialize)]
+    struct Labels {
+        metadata: BTreeMap<String, IgnoredAny>,
+    }
+
+    let has_label = |labels: Labels| {
+        Finishing::LABELS
+            .iter()
+            .any(|label| labels.metadata.contains_key(*label))
+    };
+    desired.layout == Layout::Native && serde_json::from_slice(&kv.value).is_ok_and(has_label)
 }
 
 fn conflicting_key(desired: &DesiredKey, kv: &KeyValueView) -> ConflictingKey {

@@ -20,6 +20,9 @@
 //! whatever happens to the store, the instance is registered again once the store is back.
 //! `desired_keys` defines the keys, and how the task recognises its own.
 //!
+//! A stopping instance stays registered until its last stream has ended. It does not keep its id from a
+//! new instance meanwhile, so a program can restart on the same port.
+//!
 //! To take an instance out of service, operators set an override ([`Registry::set_override`]).
 //! The task applies it to the keys in other layouts, whose readers know no overrides.
 //! Deleting its key does not help: the task writes it again within a second.
@@ -31,7 +34,7 @@ mod registration_task;
 #[cfg(test)]
 mod tests;
 
-use std::{fmt, time::Duration};
+use std::{convert::Infallible, fmt, time::Duration};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -45,7 +48,7 @@ pub(crate) use self::{
     client_slot::{claim as claim_slot, subscribers},
     registration_task::{Counters, RegistrationTask, StoreContext},
 };
-use crate::{Error, Instance, Layout, Registry, Result, Status, Ulid};
+use crate::{Error, Finishing, Instance, Layout, Registry, Result, Status, Ulid};
 
 /// Registers instances.
 #[async_trait]
@@ -166,6 +169,9 @@ pub(crate) enum Command {
 /// are ever queued.
 pub(crate) const COMMANDS_MAX: usize = 16;
 
+/// The interval between two reports of an instance that is finishing. All of its callers get each change.
+const FINISHING_INTERVAL: Duration = Duration::from_secs(2);
+
 /// A registered instance. Dropping it removes the instance from the store in the background, if the
 /// store is reachable; [`deregister`](Self::deregister) does so and reports the result.
 pub struct Registration {
@@ -234,6 +240,19 @@ impl Registration {
             .await?;
         tokio::time::sleep(grace).await;
         Ok(())
+    }
+
+    /// Keeps reporting what a draining instance still has open. Never returns.
+    #[doc(hidden)]
+    pub async fn report_finishing(&self, count: impl Fn() -> Finishing) -> Infallible {
+        loop {
+            let open = count();
+            if Finishing::of(&self.instance()) != Some(open) {
+                // After an error, the change is written when the store is back.
+                let _written = self.update(|instance| open.write_to(instance)).await;
+            }
+            tokio::time::sleep(FINISHING_INTERVAL).await;
+        }
     }
 
     /// Removes the instance from the store. After an error its keys remain until the lease expires.

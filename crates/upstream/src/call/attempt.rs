@@ -1,9 +1,10 @@
 //! Sends a request once, if the circuit breaker and the concurrency limit allow it.
 
-use std::{mem, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use catena_middleware::{
-    Deadline, Error, Reason, RequestContext, Result, protocol::Protocol, reasons,
+    Deadline, Error, Reason, RequestContext, Result, gateway_request::GatewayRequest,
+    protocol::Protocol, reasons,
 };
 use catena_telemetry::trace::Span;
 use http::{Response, StatusCode};
@@ -37,7 +38,7 @@ const OVERLOAD_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 impl<S: RequestSender> ProtectedCall<'_, S> {
     pub(super) async fn send_once(&self, retries: u32) -> Result<Response<Body>> {
-        let attempt = Attempt::start(self.method, self.response_deadline)?;
+        let attempt = Attempt::start(self.method, self.breaker(), self.response_deadline)?;
         let permit = match self.wait_for_turn().await {
             Ok(permit) => permit,
             Err(error) => {
@@ -103,8 +104,17 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
         Err(error.with_retry_after(OVERLOAD_RETRY_AFTER))
     }
 
-    /// All paths of a route share a breaker. If 500 counted by default, any visitor could close a whole
-    /// site by requesting one broken page.
+    /// By default, the HTTP requests of a catch-all route have no breaker, because each of its paths can
+    /// fail alone. In gRPC, each method has its own breakers.
+    fn breaker(&self) -> Option<Arc<Breaker>> {
+        let has_none = S::PROTOCOL == Protocol::Http
+            && !self.method.settings.has_own_breaker
+            && RequestContext::at_gateway(GatewayRequest::has_catch_all_route) == Some(true);
+        (!has_none).then(|| self.method.breakers.of(RequestContext::configured_route()))
+    }
+
+    /// If 500 counted by default, any visitor could close a route such as `/items/{id}` by requesting one
+    /// broken page.
     fn is_broken_page(&self, response: &Response<Body>) -> bool {
         response.status() == StatusCode::INTERNAL_SERVER_ERROR
             && !self.method.settings.has_own_breaker
@@ -129,31 +139,26 @@ impl<S: RequestSender> ProtectedCall<'_, S> {
 /// passed.
 pub(super) struct Attempt {
     method: Arc<MethodState>,
-    breaker: Arc<Breaker>,
-    permit: BreakerPermit,
+    /// `None` if no breaker applies, or the outcome was reported.
+    admission: Option<(Arc<Breaker>, BreakerPermit)>,
     deadline: Option<Deadline>,
     /// Whether a timeout counts as a failure of the service.
     counts_timeout: bool,
-    has_ended: bool,
 }
 
 impl Attempt {
     fn start(
         method: &Arc<MethodState>,
+        breaker: Option<Arc<Breaker>>,
         response_deadline: Option<ResponseDeadline>,
     ) -> Result<Self> {
-        let now = method.service.clock.now();
-        let breaker = method.breakers.of(RequestContext::configured_route());
-        let permit = breaker.admit(now, rand::random).map_err(|after| {
-            method.counters.count_refusal(Refusal::Breaker);
-            Span::count_unsent_call(method.service.name.as_str());
-            if let Some(span) = Span::current() {
-                span.event("circuit breaker open", &[]);
+        let admission = match breaker {
+            Some(breaker) => {
+                let permit = breaker.admit(method.service.clock.now(), rand::random);
+                Some((breaker, permit.map_err(|after| refusal(method, after))?))
             }
-            let cause = format!("{} of the service {}", method.name, method.service.name);
-            let error = Error::of(&BREAKER_OPEN).with_source(cause);
-            error.with_retry_after(after)
-        })?;
+            None => None,
+        };
 
         let deadline = Deadline::current();
         let times_left = [
@@ -162,14 +167,12 @@ impl Attempt {
         ];
         Ok(Self {
             method: method.clone(),
-            breaker,
-            permit,
+            admission,
             deadline,
             counts_timeout: times_left
                 .into_iter()
                 .flatten()
                 .all(|left| left >= COUNTED_TIMEOUT_MIN),
-            has_ended: false,
         })
     }
 
@@ -190,9 +193,9 @@ impl Attempt {
     }
 
     fn report(&mut self, outcome: Outcome) {
-        if mem::replace(&mut self.has_ended, true) {
+        let Some((breaker, permit)) = self.admission.take() else {
             return;
-        }
+        };
         let has_succeeded = match outcome {
             Outcome::Success => Some(true),
             Outcome::Failure => Some(false),
@@ -201,13 +204,25 @@ impl Attempt {
             Outcome::Unknown => None,
         };
         let now = self.method.service.clock.now();
-        self.breaker.report(self.permit, has_succeeded, now);
+        breaker.report(permit, has_succeeded, now);
     }
+}
+
+/// Counts a call that the breaker has refused, and returns its error.
+fn refusal(method: &MethodState, retry_after: Duration) -> Error {
+    method.counters.count_refusal(Refusal::Breaker);
+    Span::count_unsent_call(method.service.name.as_str());
+    if let Some(span) = Span::current() {
+        span.event("circuit breaker open", &[]);
+    }
+    let cause = format!("{} of the service {}", method.name, method.service.name);
+    let error = Error::of(&BREAKER_OPEN).with_source(cause);
+    error.with_retry_after(retry_after)
 }
 
 impl Drop for Attempt {
     fn drop(&mut self) {
-        if self.has_ended {
+        if self.admission.is_none() {
             return;
         }
         let has_passed = |deadline: Deadline| deadline.remaining().is_zero();

@@ -10,7 +10,7 @@ mod process;
 pub mod ps;
 
 pub use machine::{boot_id, host_name};
-pub use ports::{command_to_find_listener, listen_alone, listens_on_all_addresses};
+pub use ports::{command_to_find_listener, connections_at, listen_alone, listens_on_all_addresses};
 pub use process::{cpu_seconds, ignores_hangup, open_files, open_files_max};
 
 /// Whether the program is compiled for Linux.

@@ -1,4 +1,4 @@
-//! The TCP listeners of this machine.
+//! The TCP listeners of this machine, and their connections.
 
 use std::{
     fs::File,
@@ -12,8 +12,9 @@ use super::{IS_LINUX, command::output};
 /// The TCP sockets of this network namespace. Each table begins with a heading, and then the listeners.
 const TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 
-/// The state of a listener in these tables.
+/// The states of a listener and of an open connection in these tables.
 const LISTEN: &str = "0A";
+const ESTABLISHED: &str = "01";
 
 /// The kernel answers a local connection at once, unless a firewall drops it.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
@@ -44,35 +45,73 @@ pub fn command_to_find_listener(port: &str) -> String {
 pub fn listens_on_all_addresses(port: u16) -> bool {
     match IS_LINUX {
         true => TABLES.into_iter().any(|table| is_open(table, port)),
-        false => is_open_in_netstat(&output("/usr/sbin/netstat", &["-an", "-p", "tcp"]), port),
+        false => is_open_in_netstat(&netstat(), port),
     }
+}
+
+/// The number of open connections whose local end has this port. On macOS, this blocks while `netstat` runs.
+pub fn connections_at(port: u16) -> usize {
+    if !IS_LINUX {
+        return connections_in_netstat(&netstat(), port);
+    }
+    let all = TABLES.into_iter().flat_map(sockets);
+    all.filter(|socket| socket.state == ESTABLISHED && socket.port == port)
+        .count()
+}
+
+fn netstat() -> String {
+    output("/usr/sbin/netstat", &["-an", "-p", "tcp"])
+}
+
+/// The local addresses of the sockets in this state, such as `*.8080`.
+fn addresses_in_netstat<'a>(table: &'a str, state: &'a str) -> impl Iterator<Item = &'a str> {
+    table.lines().filter_map(move |line| {
+        let mut fields = line.split_whitespace();
+        let address = fields.nth(3)?;
+        (fields.nth(1)? == state).then_some(address)
+    })
 }
 
 fn is_open_in_netstat(table: &str, port: u16) -> bool {
     let wildcard = format!("*.{port}");
-    table.lines().any(|line| {
-        let mut fields = line.split_whitespace();
-        fields.nth(3) == Some(wildcard.as_str()) && fields.nth(1) == Some("LISTEN")
-    })
+    addresses_in_netstat(table, "LISTEN").any(|address| address == wildcard)
+}
+
+fn connections_in_netstat(table: &str, port: u16) -> usize {
+    let suffix = format!(".{port}");
+    addresses_in_netstat(table, "ESTABLISHED")
+        .filter(|address| address.ends_with(&suffix))
+        .count()
 }
 
 fn is_open(table: &str, port: u16) -> bool {
-    let Ok(table) = File::open(table) else {
-        return false;
-    };
-    let lines = BufReader::new(table).lines().skip(1);
-    let mut listeners = lines.map_while(|line| listener(&line.ok()?));
-    listeners.any(|found| found == (true, port))
+    let mut listeners = sockets(table).take_while(|socket| socket.state == LISTEN);
+    listeners.any(|listener| listener.has_all_addresses && listener.port == port)
 }
 
-/// Whether a listener has all addresses, and its port, from a line such as
-/// `0: 00000000:1388 00000000:0000 0A …`. `None` if the socket does not listen.
-fn listener(line: &str) -> Option<(bool, u16)> {
+/// The local end of a socket.
+struct Socket {
+    has_all_addresses: bool,
+    port: u16,
+    state: String,
+}
+
+/// The sockets in one of the [`TABLES`]; none if it cannot be read.
+fn sockets(table: &str) -> impl Iterator<Item = Socket> {
+    let files = File::open(table).into_iter();
+    let lines = files.flat_map(|file| BufReader::new(file).lines().skip(1));
+    lines.map_while(|line| socket(&line.ok()?))
+}
+
+/// Parses a line such as `0: 00000000:1388 00000000:0000 0A …`.
+fn socket(line: &str) -> Option<Socket> {
     let mut fields = line.split_whitespace();
     let (ip, port) = fields.nth(1)?.split_once(':')?;
-    fields.nth(1).filter(|state| *state == LISTEN)?;
-    let is_unspecified = ip.bytes().all(|digit| digit == b'0');
-    Some((is_unspecified, u16::from_str_radix(port, 16).ok()?))
+    Some(Socket {
+        has_all_addresses: ip.bytes().all(|digit| digit == b'0'),
+        port: u16::from_str_radix(port, 16).ok()?,
+        state: fields.nth(1)?.to_owned(),
+    })
 }
 
 #[cfg(test)]
@@ -92,7 +131,28 @@ mod tests {
     }
 
     #[test]
+    fn only_open_connections_to_the_port_are_counted() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let connect = || {
+            (
+                TcpStream::connect(address).unwrap(),
+                listener.accept().unwrap(),
+            )
+        };
+        let _open = [connect(), connect()];
+        let (_client, server) = connect();
+        drop(server);
+        assert_eq!(connections_at(address.port()), 2);
+    }
+
+    #[test]
     fn the_table_of_macos_is_parsed() {
+        let connections =
+            "tcp4 0 0 10.0.0.1.80 10.0.0.2.5000 ESTABLISHED\ntcp4 0 0 *.80 *.* LISTEN";
+        let found = [80, 0, 5000].map(|port| connections_in_netstat(connections, port));
+        assert_eq!(found, [1, 0, 0]);
+
         let table =
             "tcp46 0 0 *.80 *.* LISTEN\ntcp4 0 0 127.0.0.1.81 *.* LISTEN\ntcp4 0 0 *.82 *.* CLOSED";
         let found = [80, 8, 81, 82].map(|port| is_open_in_netstat(table, port));

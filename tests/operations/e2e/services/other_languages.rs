@@ -21,7 +21,7 @@ use crate::fixture::{Case, Fixture, case};
 
 pub(crate) const CASES: &[Case] = &[
     case!(registered_program_gets_requests_only_while_it_is_healthy),
-    case!(ctrl_c_reaches_the_command_only_after_deregistration),
+    case!(ctrl_c_reaches_the_command_only_after_its_instance_is_drained),
     case!(register_exits_with_the_code_of_its_command).catena_only(),
     case!(command_that_ignores_sigterm_is_killed).catena_only(),
     case!(command_does_not_outlive_a_killed_register).catena_only(),
@@ -153,7 +153,9 @@ async fn registered_program_gets_requests_only_while_it_is_healthy(f: &Fixture<'
     Ok(())
 }
 
-async fn ctrl_c_reaches_the_command_only_after_deregistration(f: &Fixture<'_>) -> Result<()> {
+async fn ctrl_c_reaches_the_command_only_after_its_instance_is_drained(
+    f: &Fixture<'_>,
+) -> Result<()> {
     let (catena, shop) = (catena_in(f, "ctrl-c")?, Shop::start().await?);
     let program = Target::Catena.program()?;
     let program = program.to_string_lossy();
@@ -173,11 +175,9 @@ async fn ctrl_c_reaches_the_command_only_after_deregistration(f: &Fixture<'_>) -
     let (code, printed) = running.wait().await?;
     ensure!(code == 0 && printed.contains("got TERM"), "{printed}");
     ensure!(!printed.contains("got INT"), "{printed}");
-    ensure!(
-        printed.contains("ENDPOINTS") && !printed.contains("http://"),
-        "{printed}"
-    );
-    watch.wait_for_output("draining").await?;
+    let is_drained = |line: &str| line.contains("http://") && line.contains("draining");
+    ensure!(printed.lines().any(is_drained), "{printed}");
+    ensure!(!instances(&catena)?.contains("http://"));
     Ok(())
 }
 

@@ -50,8 +50,8 @@ pub(super) const STATE_DIR: Key = Key::new(
     "state-dir",
     "DIR",
     "Directory for all data of this process. Relative paths of SQLite files, of backups and of \
-     --cache-file are resolved against it, and an embedded member keeps its data in the folder \
-     `data`",
+     --cache-file are resolved against it. An embedded member keeps its data in the folder `data`, \
+     and a gateway has its cache file there by default",
 );
 
 /// Arguments of `catena run`.

@@ -3,9 +3,12 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use catena_app::module::Setting;
+use catena_app::module::{Setting, Values};
 
-use super::{SettingValues, flags::STATE_DIR};
+use super::{
+    SettingValues,
+    flags::{SERVICES, STATE_DIR},
+};
 
 /// The data directory of an embedded member, within the directory.
 const MEMBER_DATA: &str = "data";
@@ -16,6 +19,13 @@ pub(super) fn apply(settings: &mut SettingValues) -> Result<()> {
         return Ok(());
     };
     ensure!(!given.text.is_empty(), given.invalid("it is empty"));
+
+    // Without its last documents, a gateway that restarts during an outage would serve nothing.
+    if let Some(file) = default_cache_file(&settings.values) {
+        settings
+            .values
+            .set("cache-file", &file, given.source, &given.origin);
+    }
 
     let dir = Path::new(&given.text);
     let all: Vec<Setting> = settings.values.iter().cloned().collect();
@@ -41,6 +51,17 @@ pub(super) fn apply(settings: &mut SettingValues) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The `--cache-file` of a gateway that has none. Gateways on several ports can share the directory, and
+/// none of them reads the documents of another namespace.
+fn default_cache_file(values: &Values) -> Option<String> {
+    let runs_gateway = catena_text::list(values.text(SERVICES.name))
+        .any(|name| name.eq_ignore_ascii_case("gateway"));
+    let (_host, port) = values.text("gateway.listen").rsplit_once(':')?;
+    let namespace = values.text("namespace");
+    let is_needed = runs_gateway && values.given("cache-file").is_none();
+    is_needed.then(|| format!("gateway-{namespace}-{port}.cache"))
 }
 
 /// The value with its paths in `dir`; `None` if the setting names no data.

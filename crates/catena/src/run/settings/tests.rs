@@ -259,6 +259,24 @@ fn relative_paths_of_data_begin_in_the_state_directory() {
 }
 
 #[test]
+fn gateway_with_a_state_directory_has_a_cache_file() {
+    for (line, file) in [
+        ("gateway --state-dir /s", "/s/gateway-default-8080.cache"),
+        (
+            "gateway --state-dir /s --namespace dev --gateway-listen 127.0.0.1:81",
+            "/s/gateway-dev-81.cache",
+        ),
+        ("gateway --state-dir /s --cache-file own", "/s/own"),
+        ("gateway --state-dir /s --cache-file=", ""),
+        ("gateway", ""),
+        ("user --state-dir /s", ""),
+    ] {
+        let values = read(line, "", &[]).unwrap();
+        assert_eq!(values.values.text("cache-file"), file, "{line}");
+    }
+}
+
+#[test]
 fn every_list_takes_repeated_flags_and_a_single_value() {
     let all = all_settings();
     let lists = Vec::from_iter(all.iter().filter(|it| it.key.help.contains("by commas")));

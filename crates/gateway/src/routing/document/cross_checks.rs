@@ -125,8 +125,9 @@ fn about_policies(tables: &LiveFeatureSettings, hosts: &KnownHosts) -> Vec<Advic
         let key = format!("{NAME}.policies.paths.{}", policy.position);
         advice.extend(hosts.misspelt(&key, &policy.hosts));
 
-        for limit in &policy.limits {
-            if let LimitBy::Header(name) = &limit.by
+        let of_rates = policy.limits.iter().map(|limit| &limit.by);
+        for by in of_rates.chain(policy.open_limits().iter().map(|limit| &limit.by)) {
+            if let LimitBy::Header(name) = by
                 && tables.routes.always_removes(name)
             {
                 let warning = format!(

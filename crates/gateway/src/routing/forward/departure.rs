@@ -1,8 +1,10 @@
 //! [`Departure`]: ends the HTTP responses and WebSockets of an instance that is frozen.
 //!
 //! Silence alone proves nothing, because a stream can be idle for hours. Neither does leaving the
-//! registry, because an instance finishes its responses after that. gRPC streams need no such rule: the
-//! HTTP/2 client pings an instance that has left.
+//! registry: a program that registers itself deregisters first, closes its port, and then finishes its
+//! responses. The port of a frozen process stays open, and a lost machine does not answer at all.
+//!
+//! gRPC streams need no such rule: the HTTP/2 client pings an instance that has left.
 
 use std::{
     pin::Pin,
@@ -14,9 +16,10 @@ use std::{
 use axum::body::Body;
 use bytes::Bytes;
 use catena_middleware::{Error, RequestContext, reasons};
+use catena_registry::{Endpoint, health::refuses_connection};
 use futures_util::{FutureExt, future::BoxFuture};
 use http_body::{Frame, SizeHint};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::UpstreamClient;
 
@@ -24,6 +27,9 @@ pub(super) const CAUSE: &str = "the instance is silent, and is down or has left 
 
 /// How often the registry is consulted within the timeout.
 const CHECKS: u32 = 4;
+
+/// A machine that refuses no connection within this time counts as lost.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Watches the instance that has answered the current request.
 #[derive(Clone)]
@@ -42,19 +48,28 @@ impl Departure {
         }
     }
 
-    /// Returns when the instance has been missing for the whole timeout. Drop the future when data arrives.
+    /// Returns when the instance has been missing for the whole timeout, unless it has closed its port.
+    /// Drop the future when data arrives.
     pub(super) async fn wait(&self) {
         let mut missed = 0;
-        while missed <= CHECKS {
+        loop {
             sleep(self.timeout / CHECKS).await;
-            let url = self
-                .context
-                .as_ref()
-                .and_then(|context| context.gateway()?.instance());
-            missed = match url {
-                Some(url) if self.upstream.has_lost(&url).boxed().await => missed + 1,
-                Some(_) | None => 0,
+            let context = self.context.as_ref();
+            let Some(url) = context.and_then(|context| context.gateway()?.instance()) else {
+                continue;
             };
+
+            missed = if self.upstream.has_lost(&url).boxed().await {
+                missed + 1
+            } else {
+                0
+            };
+            if missed > CHECKS {
+                if !has_closed_port(&url).boxed().await {
+                    return;
+                }
+                missed = 0;
+            }
         }
     }
 
@@ -66,6 +81,13 @@ impl Departure {
             silence: None,
         })
     }
+}
+
+async fn has_closed_port(url: &str) -> bool {
+    let Ok(endpoint) = url.parse::<Endpoint>() else {
+        return false;
+    };
+    timeout(CONNECT_TIMEOUT, refuses_connection(&endpoint)).await == Ok(true)
 }
 
 struct WatchedBody {

@@ -26,10 +26,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::UpstreamClient;
 
-/// The most parts of a body that wait for the mirror. Over HTTP/1.1, a part has up to about 64 KiB,
-/// so this is enough for a body of the default maximum size. Over HTTP/2, a part has up to 16 KiB,
-/// so this is enough for 512 KiB.
-const PARTS_MAX: usize = 32;
+/// The most parts of a body that wait for the mirror. A part has up to 16 KiB, so this is enough for a
+/// body of the default maximum size.
+const PARTS_MAX: usize = 128;
 
 /// The most copies in progress. Each can hold [`PARTS_MAX`] parts of a body.
 const COPIES_MAX: usize = 64;

@@ -71,7 +71,7 @@ impl Route {
             label,
             gatekeeper,
             destinations,
-            mirror: mirror.map(|upstream| Mirror::new(upstream, shared.closing.clone())),
+            mirror: mirror.map(|upstream| Mirror::new(upstream, shared.stop_deadline.clone())),
             settings,
             shared,
         }
@@ -226,7 +226,12 @@ impl Route {
         }
 
         let departure = || Departure::new(upstream, options.unregistered_timeout);
-        websocket::relay(handshake, &mut response, departure, &self.shared.closing)?;
+        websocket::relay(
+            handshake,
+            &mut response,
+            departure,
+            &self.shared.stop_deadline,
+        )?;
         let is_complete = body::read_if_arrived(response.body_mut());
         if !is_complete && protocol == Protocol::Http {
             response = response.map(|body| departure().watch(body));

@@ -21,16 +21,14 @@ use crate::routing::files;
 /// A longer body goes to a temporary file, so that slow uploads take little memory.
 const MEMORY_BYTES_MAX: usize = 16 << 10;
 
-/// Whether the length of a request's body is unknown. A body that announces trailers keeps its
-/// chunks, because HTTP/1.1 has no trailers without them.
+/// Whether the length of a request's body is unknown.
 pub(super) fn is_needed(request: &Request<Body>) -> bool {
     let body = request.body();
-    !body.is_end_stream()
-        && body.size_hint().exact().is_none()
-        && !request.headers().contains_key(header::TRAILER)
+    !body.is_end_stream() && body.size_hint().exact().is_none()
 }
 
 /// Reads the whole body, and states its length. The middleware limits its size and its pauses.
+/// Trailers are dropped, as by nginx, because HTTP/1.1 has none in a message with a length.
 pub(super) async fn read(request: &mut Request<Body>) -> Result<()> {
     let mut parts = mem::take(request.body_mut()).into_data_stream();
     let mut spool = Spool::default();
@@ -40,6 +38,7 @@ pub(super) async fn read(request: &mut Request<Body>) -> Result<()> {
 
     let headers = request.headers_mut();
     headers.remove(header::TRANSFER_ENCODING);
+    headers.remove(header::TRAILER);
     headers.insert(header::CONTENT_LENGTH, spool.length.into());
     *request.body_mut() = spool.into_body().await.map_err(file_error)?;
     Ok(())

@@ -1,6 +1,6 @@
 //! [`UpstreamClient`]: the client of a service, or of servers outside the registry.
 
-use std::{mem, sync::OnceLock, time::Duration};
+use std::{future::pending, mem, sync::OnceLock, time::Duration};
 
 use axum::body::Body;
 use catena_app::{App, ResponseDeadline, ServiceClient, balanced_transport};
@@ -10,12 +10,14 @@ use catena_middleware::{
     protocol::Protocol,
 };
 use catena_registry::{
-    Change, Discovery, Endpoint, Instance, Scheme, ServiceName, balance,
+    Change, Discovery, Endpoint, Instance, Registry, Scheme, ServiceName, balance,
     channel::{Channel, ChannelOptions, EndsWithResponse, HttpClient, TlsOptions},
 };
+use catena_util::task::spawn;
 use futures_util::stream;
 use http::{Request, Response};
 use http_body_util::BodyExt;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
@@ -31,11 +33,18 @@ pub(in crate::routing) struct UpstreamClient {
     address: Address,
     http: OnceLock<ServiceClient>,
     grpc: OnceLock<Transport>,
+    /// Follows the instances from the start, so that the first request may come during an outage of the store.
+    _discovery: Option<AbortOnDropHandle<()>>,
 }
 
 impl UpstreamClient {
     pub(in crate::routing) fn new(app: App, address: Address) -> Self {
+        let discovery = match &address {
+            Address::Service(name, _) => Some(spawn(follow(app.registry(), name.clone()))),
+            Address::Url(_) => None,
+        };
         Self {
+            _discovery: discovery.map(AbortOnDropHandle::new),
             app,
             address,
             http: OnceLock::new(),
@@ -152,6 +161,12 @@ impl UpstreamClient {
         let transport = balanced_transport(channel, &outbound);
         Ok(self.grpc.get_or_init(|| transport).clone())
     }
+}
+
+/// Keeps the registry following a service. If that fails, the requests report it.
+async fn follow(registry: Registry, service: ServiceName) {
+    let _watcher = registry.watch(&service).await;
+    pending().await
 }
 
 /// The error for a gRPC response that has broken off. The client gets the code that it would get without

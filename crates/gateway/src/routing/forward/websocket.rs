@@ -1,6 +1,13 @@
 //! WebSockets between a client and a service.
 
-use std::{io, time::Duration};
+use std::{
+    future::poll_fn,
+    io,
+    mem::MaybeUninit,
+    pin::Pin,
+    task::{Poll, ready},
+    time::Duration,
+};
 
 use axum::{body::Body, extract::ws::close_code};
 use catena_middleware::{
@@ -15,7 +22,7 @@ use http_body::Body as _;
 use hyper::upgrade::{OnUpgrade, Upgraded, on};
 use hyper_util::rt::TokioIo;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, copy, split},
+    io::{AsyncRead, AsyncWriteExt, ReadBuf, copy, split},
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
@@ -26,7 +33,8 @@ use super::{
     headers::FORWARDED_HOST,
 };
 
-const BUFFER_BYTES: usize = 8 << 10;
+/// The most bytes that wait for a side that reads slowly.
+const READ_BYTES: usize = 16 << 10;
 
 /// How long a client has to take a close frame of the gateway, and to answer it.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -120,27 +128,32 @@ async fn copy_both_ways(
     let (mut from_service, mut to_service) = split(TokioIo::new(service));
     let (mut frames, has_departed) = (Frames::default(), CancellationToken::new());
     let upward = async {
-        copy(&mut from_client, &mut to_service).await?;
-        to_service.shutdown().await
+        loop {
+            let bytes = read(&mut from_client).await?;
+            if bytes.is_empty() {
+                return to_service.shutdown().await;
+            }
+            to_service.write_all(&bytes).await?;
+            to_service.flush().await?;
+        }
     };
 
     let downward = async {
-        let mut buffer = vec![0; BUFFER_BYTES];
         loop {
-            let length = tokio::select! {
+            let bytes = tokio::select! {
                 biased;
-                read = from_service.read(&mut buffer) => read?,
+                bytes = read(&mut from_service) => bytes?,
                 () = departure.wait() => {
                     has_departed.cancel();
                     continue;
                 }
             };
 
-            if length == 0 {
+            if bytes.is_empty() {
                 return to_client.shutdown().await;
             }
 
-            let mut unsent = &buffer[..length];
+            let mut unsent = &bytes[..];
             while !unsent.is_empty() {
                 let (sent, rest) = unsent.split_at(to_client.write(unsent).await?);
                 if sent.is_empty() {
@@ -168,6 +181,17 @@ async fn copy_both_ways(
             .map(drop)
     };
     timeout(CLOSE_TIMEOUT, close).await?
+}
+
+/// Returns the next bytes; none at the end. It has no buffer while it waits.
+async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    poll_fn(|cx| {
+        let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
+        let mut buffer = ReadBuf::uninit(&mut space);
+        ready!(Pin::new(&mut *from).poll_read(cx, &mut buffer))?;
+        Poll::Ready(Ok(buffer.filled().to_vec()))
+    })
+    .await
 }
 
 #[cfg(test)]

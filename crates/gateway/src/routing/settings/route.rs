@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use catena_middleware::{
     chain::RouteRules,
     gateway_request::ConfiguredRoute,
-    path::{PathPattern, RuleCheck},
+    path::{PathPattern, RuleCheck, Segment},
 };
 use catena_registry::{Scheme, ServiceName};
 use catena_transcode::CallRules;
@@ -177,6 +177,10 @@ impl RouteSettings {
 }
 
 impl ConfiguredRoute for RouteSettings {
+    fn is_catch_all(&self) -> bool {
+        matches!(self.path.segments().last(), Some(Segment::Rest(_)))
+    }
+
     fn finish(&self, status: StatusCode, headers: &mut HeaderMap) {
         let is_protected = self.auth_request().is_some();
         if is_protected {

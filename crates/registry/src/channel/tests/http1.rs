@@ -1,6 +1,7 @@
 //! When HTTP/1.1 connections are used again, and responses that arrive during an upload.
 
 use std::{
+    slice,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
@@ -17,11 +18,15 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
     task::JoinSet,
+    time::timeout,
 };
 use tokio_util::task::AbortOnDropHandle;
 
 use super::fixtures::{List, instance, options};
-use crate::channel::{ChannelOptions, HttpClient};
+use crate::{
+    Status,
+    channel::{ChannelOptions, HttpClient},
+};
 
 /// A server that answers the beginning of each request with the same text, and a client of it.
 struct Fixture {
@@ -88,6 +93,34 @@ async fn connection_is_not_used_after_the_time_that_the_server_has_announced() {
         let found = fixture.connections_after(Duration::from_secs(seconds));
         assert_eq!(found.await, connections, "after {seconds} s");
     }
+}
+
+#[tokio::test]
+async fn idle_connection_to_a_draining_instance_is_closed() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut instance = instance("a", &format!("http://{}", listener.local_addr().unwrap()));
+    let list = List::of(slice::from_ref(&instance));
+    let client = list.client(ChannelOptions {
+        health: None,
+        idle: Duration::from_secs(3600),
+        ..options()
+    });
+
+    let serve = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        assert_ne!(stream.read(&mut [0; 1024]).await.unwrap(), 0);
+        let response = b"HTTP/1.1 204 No Content\r\n\r\n";
+        stream.write_all(response).await.unwrap();
+        stream
+    };
+    let request = client.send(Request::new(Full::new(Bytes::new())));
+    let (mut stream, response) = tokio::join!(serve, request);
+    drop(response.unwrap());
+
+    instance.status = Status::Draining;
+    list.set(&[instance]);
+    let end = timeout(Duration::from_secs(60), stream.read_u8()).await;
+    end.expect("the connection stays open").unwrap_err();
 }
 
 #[tokio::test]

@@ -5,7 +5,9 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use super::{context::count, keys::Failure, task::RegistrationTask};
-use crate::{Instance, RegistrationState, Status, register::desired_keys::ConflictingKey};
+use crate::{
+    Finishing, Instance, RegistrationState, Status, register::desired_keys::ConflictingKey,
+};
 
 impl RegistrationTask {
     pub(super) fn report_lost(&self, error: StoreError) {
@@ -72,11 +74,15 @@ impl RegistrationTask {
 
     pub(super) fn report_conflict(&self, since: Instant, conflict: ConflictingKey) {
         let ConflictingKey { key, epoch } = conflict;
-        warn!(
-            key,
-            ?epoch,
-            "the instance id is registered by another process"
-        );
+        if Finishing::of(&self.instance).is_some() {
+            info!(key, "a new instance has taken the id of this one");
+        } else {
+            warn!(
+                key,
+                ?epoch,
+                "the instance id is registered by another process"
+            );
+        }
         self.state.send_replace(RegistrationState::Conflict {
             since,
             key,

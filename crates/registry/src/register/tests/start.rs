@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::outage::{instance, register, registry, service, wait_until_registered};
 use crate::{
-    Discovery, Error, Layout, OnConflict, RegisterOptions, Registrar, RegistrationState, Registry,
-    RegistryOptions,
+    Discovery, Error, Finishing, Layout, OnConflict, RegisterOptions, Registrar, Registration,
+    RegistrationState, Registry, RegistryOptions,
 };
 
 #[tokio::test(start_paused = true)]
@@ -167,4 +167,34 @@ async fn cached_instances_are_reported_once() {
     assert_eq!(watcher.next().await.unwrap().all.len(), 1);
     let again = timeout(Duration::from_secs(60), watcher.next()).await;
     assert!(again.is_err(), "{again:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_instance_takes_the_id_of_one_that_is_finishing() {
+    let store = FakeStore::new();
+    let registries = [registry(&store), registry(&store)];
+    let old = register(&registries[0], 1).await;
+    let new = registries[1].register(instance(1), RegisterOptions::default());
+    let new = new.await.unwrap();
+    let listed = async || registries[1].instances(&service()).await.unwrap().instances[0].clone();
+
+    old.drain(Duration::from_secs(5)).await.unwrap();
+    assert_eq!(listed().await.epoch, old.instance().epoch);
+
+    let finish = async |registration: &Registration, streams| {
+        let reports = registration.report_finishing(|| Finishing::Streams(streams));
+        timeout(Duration::from_secs(30), reports).await.unwrap_err();
+    };
+    finish(&old, 3).await;
+    assert_eq!(listed().await.epoch, new.instance().epoch);
+    assert!(listed().await.is_callable());
+
+    // Two instances that are finishing do not take the id from each other.
+    new.drain(Duration::ZERO).await.unwrap();
+    finish(&new, 7).await;
+    assert_eq!(Finishing::of(&*listed().await), Some(Finishing::Streams(7)));
+
+    old.deregister().await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(listed().await.epoch, new.instance().epoch);
 }
