@@ -109,10 +109,10 @@ fn gzip_in_responses(case: &Case, expected: &mut Exchange, found: &Exchange) {
         response.headers.remove("accept-ranges");
         response.add("content-encoding", "gzip");
         let compressed = &found.response.body;
-        if !is_chunked {
-            response
-                .headers
-                .insert("content-length", compressed.len().into());
+        // The gateway knows the length only if the body has arrived together with the headers.
+        response.headers.remove("content-length");
+        if found.response.headers.contains_key("content-length") {
+            response.add("content-length", &compressed.len().to_string());
         }
         response.body = match decompress(compressed).as_ref() == Some(&response.body) {
             true => compressed.clone(),
@@ -122,11 +122,7 @@ fn gzip_in_responses(case: &Case, expected: &mut Exchange, found: &Exchange) {
 }
 
 fn trailers(case: &Case, expected: &mut Exchange, _found: &Exchange) {
-    expected.request.trailers = case.sent.request.trailers.clone();
-    if case.sent.request.headers.contains_key("trailer") {
-        expected.request.headers.remove("content-length");
-        expected.request.add("transfer-encoding", "chunked");
-    }
+    expected.request.headers.remove("trailer");
     if has(&case.sent.request, "te", "trailers") {
         expected.request.add("te", "trailers");
         expected.response.trailers = case.sent.response.trailers.clone();
