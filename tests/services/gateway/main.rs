@@ -22,6 +22,7 @@
 //! - [`shared_limits`]: rate limits that gateways share through the store or Redis;
 //! - [`overload`]: ten times as many requests as a service can answer;
 //! - [`shutdown`]: graceful shutdown and long-lived streams;
+//! - [`releases`]: streams and routes while their service, their gateway or the store restarts;
 //! - [`rolling_restart`]: instances and gateways that are restarted or killed under load;
 //! - [`chat`]: chat rooms that several processes share;
 //! - [`transcoding`]: REST calls of any gRPC service;
@@ -49,6 +50,7 @@ mod nginx_comparison;
 mod overload;
 mod process;
 mod program;
+mod releases;
 mod respond_async;
 mod rest_contract;
 mod rest_grpc_agreement;

@@ -24,13 +24,13 @@ use crate::fixture::{
 type Identity = rcgen::CertifiedKey<KeyPair>;
 
 /// Creates a certificate for `localhost`.
-fn identity() -> Identity {
+pub(crate) fn identity() -> Identity {
     rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap()
 }
 
 /// Writes the files of a server. Replaces each file atomically, as tools that renew certificates
 /// do.
-fn write_files(dir: &Path, own: &Identity) -> ServerTlsFiles {
+pub(crate) fn write_files(dir: &Path, own: &Identity) -> ServerTlsFiles {
     let replace = |name: &str, text: String| {
         let (new, path) = (dir.join("new"), dir.join(name));
         fs::write(&new, text).unwrap();
@@ -78,7 +78,7 @@ impl Server {
 }
 
 /// The options of a client that trusts these servers and has this certificate.
-fn client_config(trusted: &[&Identity], own: Option<&Identity>) -> ClientConfig {
+pub(crate) fn client_config(trusted: &[&Identity], own: Option<&Identity>) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     for server in trusted {
         roots.add(server.cert.der().clone()).unwrap();
