@@ -9,7 +9,10 @@ use crate::{
     machine::Machine,
     output::Output,
     program,
-    proxy::{self, Case, Plan, Programs, Testbed, measure, method, tables},
+    proxy::{
+        self, Case, Plan, Programs, Testbed, measure, method, tables,
+        work::{self, Work},
+    },
 };
 
 /// Compare the gateway with nginx, HAProxy, Envoy, Caddy, Traefik and grpc-gateway
@@ -25,6 +28,9 @@ pub(crate) struct Proxy {
     /// Measure only these cases, and write no report
     #[arg(long, value_delimiter = ',')]
     cases: Vec<Case>,
+    /// Measure only these kinds of other work, on Catena and nginx, and write no report
+    #[arg(long, value_delimiter = ',')]
+    work: Vec<Work>,
     /// Measure only these proxies, and write no report
     #[arg(long, value_delimiter = ',')]
     proxies: Vec<proxy::Proxy>,
@@ -47,7 +53,12 @@ impl Proxy {
             rounds: self.rounds,
             seconds: self.seconds,
         };
-        let (cases, proxies) = (selected(&self.cases), selected(&self.proxies));
+        let proxies = selected(&self.proxies);
+        let is_filtered = !self.cases.is_empty() || !self.work.is_empty();
+        let (cases, kinds_of_work) = match is_filtered {
+            true => (self.cases, self.work),
+            false => (selected(&[]), selected(&[])),
+        };
 
         let prebuilt = self.catena.clone().or_else(program::prebuilt);
         let (catena, counting_catena) = match self.catena {
@@ -58,14 +69,16 @@ impl Proxy {
             ),
         };
 
-        let programs = Programs::find(&catena, counting_catena, &cases, &proxies)?;
+        let for_work = (!kinds_of_work.is_empty()).then_some(Case::Application);
+        let needed: Vec<_> = cases.iter().copied().chain(for_work).collect();
+        let programs = Programs::find(&catena, counting_catena, &needed, &proxies)?;
         let left_out = match &programs.missing[..] {
             [] => String::new(),
             missing => format!("\nLeft out: {}.\n", missing.join("; ")),
         };
         print!("{}", left_out.trim_start());
 
-        let is_complete = self.cases.is_empty() && self.proxies.is_empty();
+        let is_complete = !is_filtered && self.proxies.is_empty();
         let machine = is_complete
             .then(|| Machine::detect_with(prebuilt))
             .transpose()?;
@@ -76,9 +89,21 @@ impl Proxy {
             proxies.retain(|proxy| case.proxies().contains(proxy) && programs.of(*proxy).is_some());
             outcomes.extend(measure(&testbed, case, &proxies, plan).context(case.title())?);
         }
-        ensure!(!outcomes.is_empty(), "no proxy can run these cases");
 
-        let tables = tables(&outcomes);
+        let mut other = Vec::new();
+        if programs.of(proxy::Proxy::Nginx).is_some() {
+            for kind in kinds_of_work {
+                other.extend(work::measure(&testbed, kind, plan.rounds)?);
+            }
+        }
+
+        let sections = [
+            (!outcomes.is_empty()).then(|| tables(&outcomes)),
+            (!other.is_empty()).then(|| work::section(&other)),
+        ];
+        let tables = Vec::from_iter(sections.into_iter().flatten()).join("\n");
+        ensure!(!tables.is_empty(), "no proxy can run these cases");
+
         let Some(machine) = machine else {
             println!("\n{tables}");
             return Ok(());

@@ -37,6 +37,12 @@ pub(crate) enum Case {
     Logged,
     /// The small response from a file.
     File,
+    /// The requests of [`super::work`], to an upstream of their own.
+    #[value(skip)]
+    Application,
+    /// The same over TLS.
+    #[value(skip)]
+    ApplicationWithTls,
 }
 
 impl Case {
@@ -53,15 +59,19 @@ impl Case {
             Case::Http2 => "small JSON, HTTP/2 over TLS",
             Case::Grpc => "gRPC passed through",
             Case::RestToGrpc => "REST to gRPC",
+            Case::Application | Case::ApplicationWithTls => "other work",
         }
     }
 
     /// The proxies that are measured.
     pub(crate) fn proxies(self) -> &'static [Proxy] {
         match self {
-            Case::Token | Case::TokenLarge | Case::Logged | Case::File => {
-                &[Proxy::Catena, Proxy::Nginx]
-            }
+            Case::Token
+            | Case::TokenLarge
+            | Case::Logged
+            | Case::File
+            | Case::Application
+            | Case::ApplicationWithTls => &[Proxy::Catena, Proxy::Nginx],
             Case::RestToGrpc => &[Proxy::Catena, Proxy::GrpcGateway],
             Case::Small => &[
                 Proxy::Catena,
@@ -87,24 +97,22 @@ impl Case {
     /// The path and query of the request.
     pub(super) fn path(self) -> &'static str {
         match self {
-            Case::Small | Case::Token | Case::Tls | Case::Http2 | Case::Logged => "/api/small",
             Case::File => "/small.json",
             Case::Large | Case::TokenLarge => "/api/large",
             Case::Grpc => "/echo.Echo/Small",
             Case::RestToGrpc => "/v1/small/1?name=Alice",
+            _ => "/api/small",
         }
     }
 
     /// Whether `body` is the correct response.
     pub(super) fn expects(self, body: &[u8]) -> bool {
         match self {
-            Case::Small | Case::Token | Case::Tls | Case::Http2 | Case::Logged | Case::File => {
-                body == SMALL_BODY.as_bytes()
-            }
             Case::Large | Case::TokenLarge => body.len() == LARGE_BYTES,
             Case::Grpc => body == GRPC_BODY,
             // Catena wraps the message in its envelope, and grpc-gateway adds spaces at random.
             Case::RestToGrpc => String::from_utf8_lossy(body).contains(r#""Alice""#),
+            _ => body == SMALL_BODY.as_bytes(),
         }
     }
 
@@ -115,7 +123,7 @@ impl Case {
 
     /// Whether clients use TLS.
     pub(super) fn has_tls(self) -> bool {
-        matches!(self, Case::Tls | Case::Http2)
+        matches!(self, Case::Tls | Case::Http2 | Case::ApplicationWithTls)
     }
 
     /// Whether clients use HTTP/2.

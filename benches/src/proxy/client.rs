@@ -74,6 +74,11 @@ impl Target {
         })
     }
 
+    /// The address of the proxy.
+    pub(super) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
     /// The URL of the request.
     pub(super) fn url(&self) -> String {
         let scheme = if self.case.has_tls() { "https" } else { "http" };

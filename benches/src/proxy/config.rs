@@ -23,7 +23,7 @@ pub(super) const HTTP_SERVICE: &str = "web";
 pub(super) const GRPC_SERVICE: &str = "echo";
 
 /// The connections that a peer accepts, for each worker in nginx: more than any measurement opens.
-pub(super) const CONNECTIONS_MAX: usize = 2048;
+pub(super) const CONNECTIONS_MAX: usize = 4096;
 
 /// The requests after which nginx closes a connection: more than any measurement sends.
 const REQUESTS_MAX: u32 = 1_000_000_000;
@@ -47,6 +47,9 @@ pub(super) fn catena(site: Site<'_>) -> Value {
         Case::Grpc => json!({"path": "/echo.Echo/{method}", "service": GRPC_SERVICE}),
         Case::RestToGrpc => {
             json!({"path": "/v1/{*rest}", "service": GRPC_SERVICE, "grpc": "annotated"})
+        }
+        Case::Application | Case::ApplicationWithTls => {
+            json!({"path": "/api/{*rest}", "url": format!("http://{}", site.upstreams[0])})
         }
         _ => json!({"path": "/api/{*rest}", "service": HTTP_SERVICE}),
     };
@@ -90,6 +93,17 @@ pub(super) fn nginx(site: Site<'_>) -> String {
     let (module, pass) = match case {
         Case::File => ("proxy", "root .;"),
         Case::Grpc => ("grpc", "grpc_pass grpc://service;"),
+        Case::Application | Case::ApplicationWithTls => (
+            "proxy",
+            "proxy_pass http://service;
+            proxy_http_version 1.1;
+            proxy_set_header Upgrade $http_upgrade;
+            proxy_set_header Connection $upgrade;
+            proxy_request_buffering off;
+            proxy_max_temp_file_size 0;
+            gzip on;
+            gzip_types application/json;",
+        ),
         _ => (
             "proxy",
             "proxy_pass http://service;
@@ -100,14 +114,15 @@ pub(super) fn nginx(site: Site<'_>) -> String {
     };
 
     let http = format!(
-        "upstream service {{
+        "map $http_upgrade $upgrade {{ default upgrade; '' ''; }}
+        upstream service {{
             {servers}
             keepalive 256;
             keepalive_requests {REQUESTS_MAX};
         }}
         server {{
             listen {listen} reuseport {tls} {http2};
-            ssl_protocols TLSv1.3;
+            ssl_protocols TLSv1.2 TLSv1.3;
             ssl_certificate {CERTIFICATE_FILE};
             ssl_certificate_key {KEY_FILE};
             location / {{

@@ -143,7 +143,17 @@ impl<'a> Testbed<'a> {
 
     /// Starts a proxy, and waits until it returns the correct response.
     pub(super) fn start_proxy(&self, proxy: Proxy, case: Case) -> Result<(Daemon, Target)> {
-        let site = self.site(case)?;
+        self.start_proxy_for(proxy, case, self.upstreams(case))
+    }
+
+    /// Like [`Testbed::start_proxy`], in front of other upstreams.
+    pub(super) fn start_proxy_for(
+        &self,
+        proxy: Proxy,
+        case: Case,
+        upstreams: &[SocketAddr],
+    ) -> Result<(Daemon, Target)> {
+        let site = self.site(case, upstreams)?;
         let mut command = Command::new(self.program(proxy)?);
         match proxy {
             Proxy::Catena => self.configure_gateway(command.env(WITHOUT_TRACES, "true"), site)?,
@@ -190,7 +200,7 @@ impl<'a> Testbed<'a> {
         counter: SocketAddr,
         case: Case,
     ) -> Result<(Daemon, Target)> {
-        let site = self.site(case)?;
+        let site = self.site(case, self.upstreams(case))?;
         let mut command = Command::new(program);
         command.env(WITHOUT_TRACES, "true");
         command.env("ALLOCATIONS_ADDRESS", counter.to_string());
@@ -198,14 +208,18 @@ impl<'a> Testbed<'a> {
         self.start_at(&mut command, site)
     }
 
-    fn site(&self, case: Case) -> Result<Site<'_>> {
+    fn upstreams(&self, case: Case) -> &[SocketAddr] {
+        match case.calls_grpc() {
+            true => &self.grpc_upstreams,
+            false => &self.http_upstreams,
+        }
+    }
+
+    fn site<'s>(&'s self, case: Case, upstreams: &'s [SocketAddr]) -> Result<Site<'s>> {
         Ok(Site {
             case,
             listen: free_address(),
-            upstreams: match case.calls_grpc() {
-                true => &self.grpc_upstreams,
-                false => &self.http_upstreams,
-            },
+            upstreams,
             threads: thread::available_parallelism()?.get(),
             directory: self.directory.path(),
         })
@@ -214,8 +228,7 @@ impl<'a> Testbed<'a> {
     fn start_at(&self, command: &mut Command, site: Site<'_>) -> Result<(Daemon, Target)> {
         let mut daemon = Daemon::start(command, site.directory)?;
         let authorization = site.case.has_token().then(|| self.authorization.clone());
-        let certificate = self.file(CERTIFICATE_FILE);
-        let target = Target::new(site.case, site.listen, authorization, &certificate)?;
+        let target = Target::new(site.case, site.listen, authorization, &self.certificate())?;
         let ready = target.wait_until_ready(|| daemon.check());
         ready.with_context(|| format!("its log ends with:\n{}", daemon.log_tail()))?;
         Ok((daemon, target))
@@ -243,8 +256,7 @@ impl<'a> Testbed<'a> {
         }
 
         if site.case.has_tls() {
-            let certificate = self.file(CERTIFICATE_FILE);
-            command.arg("--gateway-tls-cert").arg(certificate);
+            command.arg("--gateway-tls-cert").arg(self.certificate());
             command.arg("--gateway-tls-key").arg(self.file(KEY_FILE));
         }
         Ok(())
@@ -279,6 +291,11 @@ impl<'a> Testbed<'a> {
     fn program(&self, proxy: Proxy) -> Result<&Path> {
         let program = self.programs.of(proxy);
         program.with_context(|| format!("{} is missing", proxy.title()))
+    }
+
+    /// The file with the certificate that proxies present.
+    pub(super) fn certificate(&self) -> PathBuf {
+        self.file(CERTIFICATE_FILE)
     }
 
     fn file(&self, name: &str) -> PathBuf {
