@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::{
     DocumentState, Fallbacks, Outcome, Report, Warning,
     selection::Selection,
+    ties::Ties,
     watched_value::{AnyWatchedValue, PreparedUpdate, SharedValue},
 };
 use crate::{
@@ -61,6 +62,7 @@ pub(crate) struct Applier {
     unsealer: Unsealer,
     /// Freed once the configuration is confirmed.
     fallbacks: Fallbacks,
+    ties: Ties,
     is_store_optional: bool,
     is_store_unread: bool,
     /// Whether the process is known to work with the store's documents.
@@ -121,6 +123,7 @@ impl Applier {
             watched: Vec::new(),
             unsealer: startup.unsealer,
             fallbacks: startup.fallbacks,
+            ties: Ties::default(),
             is_store_optional: startup.is_store_optional,
             is_store_unread: startup.is_store_unread,
             is_confirmed: false,
@@ -134,6 +137,7 @@ impl Applier {
             latest,
         };
 
+        applier.tie_known_versions();
         match applier.prepare(&applier.latest) {
             Ok(change) => applier.commit(change),
             Err(error) => {
@@ -143,6 +147,13 @@ impl Applier {
         }
         applier.record_startup_values();
         Ok(applier)
+    }
+
+    fn tie_known_versions(&mut self) {
+        let earlier = self.fallbacks.histories.values().flat_map(History::versions);
+        for document in earlier.chain(self.latest.values()) {
+            self.ties.add(document);
+        }
     }
 
     /// Remembers the current values of the paths that are only read at startup, and the documents
@@ -179,6 +190,7 @@ impl Applier {
                 histories.values_mut().for_each(History::assume_complete);
             }
             self.fallbacks.histories = histories;
+            self.tie_known_versions();
         }
 
         for document in replaced {
@@ -219,8 +231,22 @@ impl Applier {
             return;
         }
 
-        // A document that was rejected earlier may be the cause, so the changed documents are tried
-        // with only the documents in effect.
+        // Only the search keeps the documents of an apply together.
+        if !changed.iter().any(|id| self.ties.contains(&id.name)) {
+            self.apply_only(changed);
+        }
+
+        // The files of a directory change together, but most stored documents are published one by one.
+        if source == Source::Store
+            && let Some(partial) = self.search(&self.applied_documents(), true, &|_| Ok(()))
+        {
+            self.commit_partial(partial);
+        }
+    }
+
+    /// Tries the changed documents with only the documents in effect. That helps if the cause of a
+    /// failure is a document that was rejected earlier.
+    fn apply_only(&mut self, changed: BTreeSet<DocumentId>) {
         let mut documents = self.applied_documents();
         for id in &changed {
             self.rejections.remove(id);
@@ -237,13 +263,6 @@ impl Applier {
                 let errors = changed.into_iter().map(|id| (id, error.clone()));
                 self.rejections.extend(errors);
             }
-        }
-
-        // The files of a directory change together, but stored documents are published one by one.
-        if source == Source::Store
-            && let Some(partial) = self.search(&self.applied_documents(), true, &|_| Ok(()))
-        {
-            self.commit_partial(partial);
         }
     }
 
@@ -290,6 +309,12 @@ impl Applier {
         let undetermined = self.undetermined().into_iter();
         let names: Vec<_> = undetermined.map(|(id, _)| id.name.clone()).collect();
         self.fallbacks.clear(names);
+
+        let applied = self.applied_documents();
+        self.ties.forget_applied(|name, version| {
+            !self.rejections.keys().any(|id| &*id.name == name)
+                || stored_version(&applied, name).is_some_and(|used| used.version >= version)
+        });
     }
 
     /// Why the documents in effect cannot be trusted, and what to do.
@@ -414,10 +439,13 @@ impl Applier {
             .collect();
 
         let mut changed = BTreeSet::new();
+        let mut apply = None;
         for document in documents {
             let id = document.id.clone();
             removed.remove(&id);
             if self.latest.get(&id).is_none_or(|known| **known != document) {
+                self.ties.add(&document);
+                apply = apply.or(document.apply);
                 let before = self.latest.insert(id.clone(), Arc::new(document));
                 // A value that is watched later may reject the new version.
                 if let Some(before) = before.filter(|_| id.layer.is_stored() && !self.is_confirmed)
@@ -429,9 +457,13 @@ impl Applier {
         }
 
         for id in removed {
-            self.latest.remove(&id);
+            let last = self.latest.remove(&id);
             if stored_version(&self.latest, &id.name).is_none() {
                 self.fallbacks.histories.remove(&id.name);
+                // An update is one transaction of the store, so the apply has made this deletion.
+                if let Some((apply, last)) = apply.zip(last) {
+                    self.ties.add_deletion(apply, &last);
+                }
             }
             changed.insert(id);
         }
@@ -550,7 +582,7 @@ impl Applier {
 
         // Each version is parsed once. The candidates keep the addresses in use.
         let mut parsed = HashMap::new();
-        let mut selection = Selection::new(candidates.collect(), |stored| {
+        let mut selection = Selection::new(candidates.collect(), &self.ties, |stored| {
             let change = self.prepare_with(&with_local(stored), |document| {
                 let entry = parsed.entry(Arc::as_ptr(document));
                 entry.or_insert_with(|| self.parse(document)).clone()

@@ -21,7 +21,8 @@
 //! versions of all documents together.
 //!
 //! A process that starts while a stored document is invalid uses the last valid version from the
-//! document's history: see `selection.rs`.
+//! document's history: see `selection.rs`. The documents of one apply are never separated: see
+//! `ties.rs`.
 
 mod applier;
 mod fallbacks;
@@ -31,6 +32,7 @@ mod report;
 mod selection;
 #[cfg(test)]
 mod tests;
+mod ties;
 mod updater;
 pub(crate) mod watched_value;
 

@@ -9,12 +9,15 @@
 //! 2. Improve the choice: replace one document at a time by its newest version that is valid with
 //!    the others, until no replacement is left.
 //!
+//! Both steps keep the documents of an apply together: see [`Ties`].
+//!
 //! Example: `a` has the versions 1 and 2 (invalid), `b` has only version 1 (invalid), and `c` has
 //! the versions 1 and 2, published in the order a1, c1, b1, a2, c2. Step 1 goes back to a1, c1.
 //! Step 2 arrives at a1, c2.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::HashMap, sync::Arc};
 
+use super::ties::Ties;
 use crate::{Error, Result, documents::Document};
 
 /// The name of a document, and why its latest version is not used.
@@ -65,6 +68,17 @@ impl Candidates {
         self.versions.get(self.chosen)?.as_ref()
     }
 
+    fn name(&self) -> Option<&Arc<str>> {
+        let document = self.versions.iter().flatten().next()?;
+        Some(&document.id.name)
+    }
+
+    /// Whether the candidate at an index is this version or a later one.
+    fn has_reached(&self, index: usize, version: u64) -> bool {
+        let document = self.versions[index].as_ref();
+        index == 0 || document.is_some_and(|document| document.version >= version)
+    }
+
     /// When the chosen version was written. A version of another program has no time, and counts as
     /// the newest.
     fn written_at(&self) -> Option<u64> {
@@ -79,13 +93,26 @@ impl Candidates {
 pub(super) struct Selection<C> {
     /// In the order in which the latest versions were written.
     documents: Vec<Candidates>,
+    /// For each apply, the indexes of its documents, with the versions that it has given them.
+    ties: Vec<Vec<(usize, u64)>>,
     check: C,
 }
 
 impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
-    pub(super) fn new(mut documents: Vec<Candidates>, check: C) -> Self {
+    pub(super) fn new(mut documents: Vec<Candidates>, ties: &Ties, check: C) -> Self {
         documents.sort_by_key(Candidates::written_at);
-        Self { documents, check }
+        let indexes: HashMap<_, _> = documents.iter().map(Candidates::name).zip(0..).collect();
+        let ties = ties.iter().map(|tie| {
+            tie.iter()
+                .filter_map(|(name, version)| Some((*indexes.get(&Some(name))?, *version)))
+                .collect()
+        });
+        let ties = ties.collect();
+        Self {
+            documents,
+            ties,
+            check,
+        }
     }
 
     /// Chooses exactly these versions.
@@ -99,7 +126,7 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
     pub(super) fn find_valid(&mut self, last_good: &[Arc<Document>]) -> bool {
         for n in (0..self.documents.len()).rev() {
             self.documents[n].choose(|_| false);
-            if self.check().is_ok() {
+            if self.left_behind().is_none() && self.check().is_ok() {
                 return true;
             }
             self.documents[n].chosen = 0;
@@ -112,7 +139,7 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
                 Some(newest) => newest.chosen += 1,
                 None => break,
             }
-            if self.check().is_ok() {
+            if self.left_behind().is_none() && self.check().is_ok() {
                 return true;
             }
         }
@@ -137,25 +164,51 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
         let chosen = self.chosen();
         let documents = self.documents.into_iter();
         let rejected = documents.filter(|candidates| candidates.chosen > 0);
-        let errors = rejected.filter_map(|candidates| {
-            let document = candidates.versions.iter().flatten().next()?;
-            Some((document.id.name.clone(), candidates.error?))
-        });
+        let errors =
+            rejected.filter_map(|candidates| Some((candidates.name()?.clone(), candidates.error?)));
         (chosen, errors.collect())
     }
 
     fn improve_document(&mut self, n: usize) -> bool {
-        let before = self.documents[n].chosen;
-        for better in 0..before {
+        if self.documents[n].chosen == 0 {
+            return false;
+        }
+
+        let before: Vec<_> = self.documents.iter().map(|other| other.chosen).collect();
+        for better in 0..before[n] {
             self.documents[n].chosen = better;
+            self.complete_applies();
             match self.check() {
                 Ok(()) => return true,
                 Err(error) if better == 0 => self.documents[n].error = Some(error),
                 Err(_also_invalid) => {}
             }
+            for (candidates, chosen) in self.documents.iter_mut().zip(&before) {
+                candidates.chosen = *chosen;
+            }
         }
-        self.documents[n].chosen = before;
         false
+    }
+
+    /// Advances documents as little as possible, until no apply is chosen in part.
+    fn complete_applies(&mut self) {
+        while let Some((n, version)) = self.left_behind() {
+            let candidates = &mut self.documents[n];
+            let mut newer = 0..candidates.chosen;
+            let oldest = newer.rfind(|index| candidates.has_reached(*index, version));
+            candidates.chosen = oldest.unwrap_or_default();
+        }
+    }
+
+    /// A document that lacks the change of an apply, although another document has its part. Returns its
+    /// index, and the version that it needs.
+    fn left_behind(&self) -> Option<(usize, u64)> {
+        let has_change = |&(n, version): &(usize, u64)| {
+            let candidates = &self.documents[n];
+            candidates.has_reached(candidates.chosen, version)
+        };
+        let begun = self.ties.iter().filter(|tie| tie.iter().any(has_change));
+        begun.flatten().copied().find(|member| !has_change(member))
     }
 
     fn check(&mut self) -> Result<()> {

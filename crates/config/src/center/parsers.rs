@@ -215,6 +215,7 @@ fn new_document(name: &DocumentName, format: Format, content: &Bytes, is_gray: b
         // Differs from every stored version.
         version: u64::MAX,
         at_ms: u64::MAX,
+        apply: None,
     }
 }
 

@@ -44,6 +44,8 @@ pub(crate) struct Document {
     pub(crate) version: u64,
     /// Time of publication, in milliseconds since 1970; 0 if unknown.
     pub(crate) at_ms: u64,
+    /// The id of the apply that has published this version together with other documents.
+    pub(crate) apply: Option<u64>,
 }
 
 impl Document {
@@ -58,6 +60,7 @@ impl Document {
             bytes: tree.to_string().into(),
             version: 0,
             at_ms: 0,
+            apply: None,
         }
     }
 }

@@ -33,6 +33,21 @@ pub struct Meta {
     pub publication: String,
 }
 
+/// The start of [`Meta::publication`] for the documents of an apply.
+const APPLY_PREFIX: &str = "apply-";
+
+/// The value of [`Meta::publication`] for all documents of the apply with this id.
+pub(crate) fn publication_of_apply(id: u64) -> String {
+    format!("{APPLY_PREFIX}{id:016x}")
+}
+
+impl Meta {
+    /// The id of the apply that has published this version, if one has.
+    pub(crate) fn apply(&self) -> Option<u64> {
+        u64::from_str_radix(self.publication.strip_prefix(APPLY_PREFIX)?, 16).ok()
+    }
+}
+
 /// A version of a document. `Debug` omits the content.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DocumentVersion {

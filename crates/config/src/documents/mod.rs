@@ -29,7 +29,7 @@ pub use key::{AppName, DocumentName, SHARED};
 pub(crate) use key::{KeyKind, check_name};
 pub use layer::Layer;
 pub use meta::{DocumentVersion, Meta};
-pub(crate) use meta::{decode, encode, sha256};
+pub(crate) use meta::{decode, encode, publication_of_apply, sha256};
 pub use name::{NAME_BYTES_MAX, is_valid_name};
 pub(crate) use name::{is_valid_name_of, name_syntax};
 pub use overrides::Override;

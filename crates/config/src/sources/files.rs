@@ -94,6 +94,7 @@ fn read_file(layer: Layer, path: &Path) -> io::Result<Document> {
         bytes: bytes.into(),
         version: 0,
         at_ms: 0,
+        apply: None,
     })
 }
 

@@ -171,6 +171,7 @@ impl HistoryReader<'_> {
                         bytes: published.content,
                         version: published.meta.version,
                         at_ms: published.meta.at_ms,
+                        apply: published.meta.apply(),
                     };
                     versions.insert(entry.mod_revision, version);
                 }
@@ -213,6 +214,7 @@ impl HistoryReader<'_> {
                 bytes: found.value,
                 version: 0,
                 at_ms: 0,
+                apply: None,
             });
         }
         Ok(())

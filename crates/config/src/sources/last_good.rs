@@ -53,6 +53,8 @@ struct SavedDocument {
     format: Format,
     version: u64,
     at_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    apply: Option<u64>,
     content: String,
 }
 
@@ -82,6 +84,7 @@ pub(crate) fn load(path: &Path) -> Result<Option<LastGood>> {
             bytes: saved.content.into(),
             version: saved.version,
             at_ms: saved.at_ms,
+            apply: saved.apply,
         })
     };
 
@@ -128,6 +131,7 @@ fn write(path: &Path, last_good: &LastGood) -> io::Result<()> {
         format: document.format,
         version: document.version,
         at_ms: document.at_ms,
+        apply: document.apply,
         content: match std::str::from_utf8(&document.bytes) {
             Ok(text) => text.to_owned(),
             // Documents in effect were parsed, so they can be decoded.
@@ -182,6 +186,7 @@ mod tests {
                 bytes: "a = 'ü'\n".into(),
                 version,
                 at_ms: 1,
+                apply: Some(7),
             };
 
             let last_good = LastGood {

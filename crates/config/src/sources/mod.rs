@@ -3,6 +3,7 @@
 //! Files and the store are followed. Each change makes its source send a [`SourceUpdate`] with all
 //! of its documents, and the [`Updater`](crate::apply::Updater) finds out what has changed.
 
+mod event_queue;
 #[cfg_attr(not(target_os = "linux"), path = "no_file_events.rs")]
 mod file_events;
 mod files;

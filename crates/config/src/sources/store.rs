@@ -4,14 +4,16 @@
 //! continue, for example because its revision was compacted, it reads everything again and reports
 //! the difference.
 //!
-//! **Consistency.** A publication writes a document and its metadata in one transaction, but their
-//! keys have different prefixes, so no single watch covers both. Therefore only documents and gray
-//! rules are watched, and for each event the document and its metadata are read *as of the event's
-//! revision*. Each version is seen once, complete, however late it is processed. For example, while
-//! version 3 is being read, version 4 may be published: the read at version 3's revision still
-//! returns version 3. Document and metadata are read with separate requests, because a read-only
-//! transaction that its client cancels crashes etcd before 3.5.5. A document that another program
-//! wrote has no matching metadata, and therefore no version.
+//! **Consistency.** One transaction can change several documents, also of several applications. It
+//! becomes one update, so a process never sees a part of it. Each application has a watch of its own,
+//! because a service may read only its own prefixes. So an event waits until the other watches have
+//! reached its revision: see [`EventQueue`].
+//!
+//! Metadata is not watched, but read *as of the event's revision*. Each version is seen once,
+//! complete, however late it is processed. For example, while version 3 is being read, version 4 may
+//! be published: the read at version 3's revision still returns version 3. Each key is read with a
+//! separate request, because a read-only transaction that its client cancels crashes etcd before
+//! 3.5.5. A document that another program wrote has no matching metadata, and therefore no version.
 //!
 //! **Failures.** A watch survives lost connections and members ([`catena_client::Watcher`]). A
 //! store that was restored from a backup may be at an earlier revision than the watches: then it
@@ -26,12 +28,13 @@ use catena_client::{
     request,
 };
 use catena_util::task::try_join_all;
-use futures_util::{StreamExt, future::try_join, stream::SelectAll};
+use futures_util::{StreamExt, stream::SelectAll};
 use tokio::{sync::mpsc, time::sleep};
 use tracing::{debug, info};
 
 use super::{
     Histories, Scope, Source, SourceUpdate, StorePosition, StoreUpdate,
+    event_queue::{Event, EventQueue},
     stored_documents::{ParsedKey, StoredDocuments},
 };
 use crate::documents::{Document, KeyKind};
@@ -42,7 +45,7 @@ const READ_KINDS: [KeyKind; 3] = [KeyKind::Document, KeyKind::Meta, KeyKind::Gra
 /// The keys that are watched for each application.
 const WATCHED_KINDS: [KeyKind; 2] = [KeyKind::Document, KeyKind::Gray];
 
-/// Documents that are read concurrently, each with up to two requests.
+/// The most documents whose metadata or history is read concurrently.
 const CONCURRENT_READS_MAX: usize = 16;
 
 /// The longest time without an event after which the store's history is checked.
@@ -125,19 +128,24 @@ impl StoreWatcher {
         // Sent even if nothing has changed: it tells the receiver that the store is reachable.
         self.send_documents(updates, None).await?;
 
+        let mut queue = EventQueue::new(&self.next_revisions);
         loop {
             let (index, response) = tokio::select! {
                 next = watches.next() => next.ok_or(Interruption::Resync)?,
                 () = cadence::pause(IDLE_TIMEOUT) => {
                     self.check_history().await?;
+                    if !queue.is_empty() {
+                        // A watch has not delivered a change that the store has.
+                        self.next_revisions.clear();
+                        return Err(Interruption::Resync);
+                    }
                     continue;
                 }
                 () = updates.closed() => return Err(Interruption::ReceiverDropped),
             };
-            match response {
-                Ok(response) => self.apply_events(index, &response, updates).await?,
-                Err(error) => return Err(self.interrupted_by(error)),
-            }
+            let response = response.map_err(|error| self.interrupted_by(error))?;
+            queue.push(index, &response);
+            self.apply_queued(&mut queue, updates).await?;
         }
     }
 
@@ -214,104 +222,129 @@ impl StoreWatcher {
         Ok(watches)
     }
 
-    /// Applies the events of a response, and sends an update after each, so that every version is
-    /// seen.
-    async fn apply_events(
+    /// Applies the queued events, as far as all watches of documents have reached their revisions.
+    async fn apply_queued(
         &mut self,
-        index: usize,
-        response: &catena_client::WatchResponse,
+        queue: &mut EventQueue,
         updates: &mpsc::Sender<SourceUpdate>,
     ) -> Result<()> {
-        let Some((app, kind)) = self.keys(&WATCHED_KINDS).nth(index) else {
-            return Ok(());
-        };
-
-        let prefix = self.prefix(app, kind).len();
-        let events = response.events.iter();
-        let events: Vec<_> = events
-            .filter_map(|event| Some((event.kind(), event.kv()?.view())))
+        let watched: Vec<_> = self.keys(&WATCHED_KINDS).collect();
+        let of_documents: Vec<_> = (0..watched.len())
+            .filter(|watch| watched[*watch].1 == KeyKind::Document)
             .collect();
-        for chunk in events.chunks(CONCURRENT_READS_MAX) {
-            let documents = self.read_documents(app, prefix, chunk).await?;
-            for ((event, kv), (document, meta)) in chunk.iter().zip(documents) {
-                let Some(suffix) = key_suffix(kv, prefix) else {
-                    continue;
-                };
 
-                let key = ParsedKey { app, kind, suffix };
-                let doc = document_name(suffix);
-                match document {
-                    Some(document) => {
-                        self.stored
-                            .insert_document(app, doc, &document, meta.as_ref());
-                    }
-                    None => {
-                        let document = ParsedKey {
-                            app,
-                            kind: KeyKind::Document,
-                            suffix: doc,
-                        };
-                        self.stored.remove(&document, kv.mod_revision);
-                    }
+        loop {
+            for &watch in &of_documents {
+                if let Some(revision) = queue.waits_for(watch)
+                    && self.is_unchanged(watched[watch].0, queue.next_revision(watch), revision).await?
+                {
+                    queue.skip_to(watch, revision);
                 }
+            }
 
-                match (event, kind) {
-                    // Inserted or removed above.
-                    (_, KeyKind::Document) => {}
-                    (EventType::Delete, _) => self.stored.remove(&key, kv.mod_revision),
-                    (EventType::Put, _) => self.stored.insert(&key, kv),
-                }
-
-                self.stored.forget_lost(&self.scope, &key);
-                let position = &mut self.stored.position;
-                position.revision = position.revision.max(kv.mod_revision);
-                self.send_documents(updates, None).await?;
+            let events = queue.take_complete(&of_documents);
+            self.apply_events(&watched, &events, updates).await?;
+            // Only advanced when the events have been applied, so that a failure loses none.
+            self.next_revisions = queue.resume_revisions();
+            if events.is_empty() || queue.is_empty() {
+                return Ok(());
             }
         }
+    }
 
-        // Only advanced when all events have been applied. After a failure, events may be processed
-        // twice, with the same result.
-        let seen = match events.last() {
-            Some((_, kv)) => kv.mod_revision,
-            None => response.header.revision,
-        };
-        self.next_revisions[index] = self.next_revisions[index].max(seen + 1);
+    /// Whether the known documents of an application, which lack the changes from `first` on, are also those
+    /// at the revision `last`.
+    async fn is_unchanged(&mut self, app: usize, first: i64, last: i64) -> Result<bool> {
+        let prefix = self.prefix(app, KeyKind::Document);
+        let listing = self.kv.range(pb::RangeRequest {
+            revision: last,
+            keys_only: true,
+            ..request::get_prefix(prefix.clone())
+        });
+        let listing = listing.await;
+        let listing = listing.map_err(|error| self.interrupted_by(error))?;
+
+        let mut keys: Vec<_> = listing.kvs.iter().map(pb::KeyValue::view).collect();
+        keys.retain(|kv| key_suffix(kv, prefix.len()).is_some());
+        Ok(keys.len() == self.stored.count(app) && keys.iter().all(|kv| kv.mod_revision < first))
+    }
+
+    /// Sends one update for each revision, so that every version is seen. `watched` has the application and
+    /// the kind of keys of each watch.
+    async fn apply_events(
+        &mut self,
+        watched: &[(usize, KeyKind)],
+        events: &[Event],
+        updates: &mpsc::Sender<SourceUpdate>,
+    ) -> Result<()> {
+        let mut metas = self.read_metas(watched, events).await?.into_iter();
+        for transaction in events.chunk_by(|a, b| a.revision() == b.revision()) {
+            for (event, meta) in transaction.iter().zip(&mut metas) {
+                self.apply_event(watched[event.watch], event, meta.as_ref());
+            }
+            self.send_documents(updates, None).await?;
+        }
         Ok(())
     }
 
-    /// Reads the document of each event, with its metadata, as of the event's revision.
-    ///
-    /// The document is also read for the event of a gray rule, because one transaction can change
-    /// both, and both changes must take effect together: a promotion deletes a rule and publishes
-    /// its document, and the deletion of a document deletes its rules.
-    async fn read_documents(
+    fn apply_event(
         &mut self,
-        app: usize,
-        prefix: usize,
-        events: &[(EventType, KeyValueView)],
-    ) -> Result<Vec<(Option<KeyValueView>, Option<KeyValueView>)>> {
-        let prefixes = [KeyKind::Document, KeyKind::Meta].map(|kind| self.prefix(app, kind));
-        let kv = self.kv.clone();
-        let read = async |prefix: &str, doc: &str, revision| -> catena_client::Result<_> {
-            let range = pb::RangeRequest {
-                revision,
-                ..request::get(format!("{prefix}{doc}"))
-            };
-            let response = kv.range(range).await?;
-            Ok(response.kvs.first().map(pb::KeyValue::view))
+        (app, kind): (usize, KeyKind),
+        event: &Event,
+        meta: Option<&KeyValueView>,
+    ) {
+        let Some(suffix) = key_suffix(&event.kv, self.prefix(app, kind).len()) else {
+            return;
         };
 
-        let pairs = events.iter().map(|(_, kv)| {
-            let doc = document_name(key_suffix(kv, prefix).unwrap_or_default());
-            let [document, meta] = prefixes.each_ref();
-            try_join(
-                read(document, doc, kv.mod_revision),
-                read(meta, doc, kv.mod_revision),
-            )
-        });
+        let key = ParsedKey { app, kind, suffix };
+        match (event.kind, kind) {
+            (EventType::Delete, _) => self.stored.remove(&key, event.revision()),
+            (EventType::Put, KeyKind::Document) => {
+                self.stored.insert_document(app, suffix, &event.kv, meta);
+            }
+            (EventType::Put, _) => self.stored.insert(&key, &event.kv),
+        }
 
-        let pairs = try_join_all(pairs).await;
-        pairs.map_err(|error| self.interrupted_by(error))
+        self.stored.forget_lost(&self.scope, &key);
+        let position = &mut self.stored.position;
+        position.revision = position.revision.max(event.revision());
+    }
+
+    /// For each event that writes a document, its metadata as of the event's revision.
+    async fn read_metas(
+        &mut self,
+        watched: &[(usize, KeyKind)],
+        events: &[Event],
+    ) -> Result<Vec<Option<KeyValueView>>> {
+        let mut metas = Vec::new();
+        for chunk in events.chunks(CONCURRENT_READS_MAX) {
+            let reads = chunk.iter().map(|event| {
+                let request = self.meta_request(watched[event.watch], event);
+                let kv = self.kv.clone();
+                async move {
+                    let Some(request) = request else {
+                        return catena_client::Result::Ok(None);
+                    };
+                    Ok(kv.range(request).await?.kvs.first().map(pb::KeyValue::view))
+                }
+            });
+            let reads: Vec<_> = reads.collect();
+            let read = try_join_all(reads).await;
+            metas.extend(read.map_err(|error| self.interrupted_by(error))?);
+        }
+        Ok(metas)
+    }
+
+    fn meta_request(&self, (app, kind): (usize, KeyKind), event: &Event) -> Option<pb::RangeRequest> {
+        if (event.kind, kind) != (EventType::Put, KeyKind::Document) {
+            return None;
+        }
+        let doc = key_suffix(&event.kv, self.prefix(app, kind).len())?;
+        Some(pb::RangeRequest {
+            revision: event.revision(),
+            ..request::get(format!("{}{doc}", self.prefix(app, KeyKind::Meta)))
+        })
     }
 
     /// Checks that the store still has the history that this process knows.
@@ -405,11 +438,6 @@ async fn read_scope(
     }
     drop(readers);
     Ok((stored, histories))
-}
-
-/// The document's name in a key's suffix, which is `{doc}` or, for a gray rule, `{doc}/{rule}`.
-fn document_name(suffix: &str) -> &str {
-    suffix.split_once('/').map_or(suffix, |(doc, _)| doc)
 }
 
 /// A key without its prefix. Keys that are not UTF-8 were written by other programs and are

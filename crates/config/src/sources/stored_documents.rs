@@ -185,6 +185,11 @@ impl StoredDocuments {
         }
     }
 
+    /// The number of an application's documents in the store.
+    pub(crate) fn count(&self, app: usize) -> usize {
+        self.documents.keys().filter(|(own, _)| *own == app).count()
+    }
+
     /// Stops using a lost document, because the store has changed it or its gray rules.
     pub(crate) fn forget_lost(&mut self, scope: &Scope, key: &ParsedKey<'_>) {
         let doc = key.suffix.split('/').next().unwrap_or_default();
@@ -330,6 +335,7 @@ impl StoredDocuments {
                 bytes: stored.kv.value.clone(),
                 version: meta.map_or(0, |meta| meta.version),
                 at_ms: meta.map_or(0, |meta| meta.at_ms),
+                apply: meta.and_then(Meta::apply),
             };
             Some((name, app, &stored.kv, document))
         })
