@@ -54,13 +54,16 @@ pub(crate) enum Command {
         #[arg(long, value_name = "NAME", default_value = "catena")]
         issuer: String,
     },
-    /// Create or replace an account, with the password on standard input; replacing it revokes its tokens
+    /// Create or replace an account, with the password on standard input; a change revokes its tokens
     Put {
         /// Name to log in with
         name: String,
         /// A scope of the account, such as `admin`; can be repeated, or be a list with commas
         #[arg(long = "scope", value_name = "SCOPE")]
         scopes: Vec<String>,
+        /// Change only the scopes of an existing account; standard input is not read
+        #[arg(long, conflicts_with = "reuse_name")]
+        keep_password: bool,
         /// Accept the name of a deleted account, and so take over its orders and other data
         #[arg(long)]
         reuse_name: bool,
@@ -196,6 +199,7 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
         Command::Put {
             name,
             scopes,
+            keep_password,
             reuse_name,
         } => {
             ensure!(!name.trim().is_empty(), "the name must not be empty");
@@ -203,16 +207,26 @@ pub(crate) async fn run(kv: Arc<dyn Kv>, namespace: &str, command: Command) -> R
                 name.chars().count() <= NAME_CHARS_MAX,
                 "the name is longer than {NAME_CHARS_MAX} characters, so it could not log in"
             );
-            if !reuse_name && accounts.is_deleted(&name).await.map_err(with_causes)? {
+            if !reuse_name
+                && !keep_password
+                && accounts.is_deleted(&name).await.map_err(with_causes)?
+            {
                 return Err(deleted_name(&name));
             }
             let scopes = split_scopes(&scopes);
             let account = Account { name, scopes };
-            accounts
-                .put(&account, read_secret("password", PASSWORD_BYTES_MAX)?)
-                .await
-                .map_err(with_causes)?;
-            crate::print(&format!("{}: saved", account.name));
+            let has_changed = if keep_password {
+                accounts.set_scopes(&account).await
+            } else {
+                let password = read_secret("password", PASSWORD_BYTES_MAX)?;
+                accounts.put_if_changed(&account, password).await
+            };
+            let outcome = if has_changed.map_err(with_causes)? {
+                "saved"
+            } else {
+                "unchanged"
+            };
+            crate::print(&format!("{}: {outcome}", account.name));
         }
         Command::Ls => {
             let mut rows = vec![["NAME", "SCOPES"].map(str::to_owned)];

@@ -1,6 +1,6 @@
 //! [`Accounts`]: the names and passwords with which clients log in.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use catena_client::{
     Kv, Result as StoreResult,
@@ -45,6 +45,17 @@ struct StoredAccount {
 }
 
 impl StoredAccount {
+    /// Whether it has exactly these scopes, in any order.
+    fn has_scopes(&self, scopes: &[String]) -> bool {
+        fn words(scopes: &[String]) -> BTreeSet<&str> {
+            scopes
+                .iter()
+                .flat_map(|text| text.split_whitespace())
+                .collect()
+        }
+        words(&self.scopes) == words(scopes)
+    }
+
     fn into_checked(self, name: &str) -> CheckedAccount {
         CheckedAccount {
             generation: self.generation,
@@ -144,19 +155,63 @@ impl Accounts {
     /// Creates or replaces an account. Replacing it revokes all its tokens, in all processes. Fails
     /// if the name and the scopes do not fit into a token.
     pub async fn put(&self, account: &Account, password: String) -> Result<()> {
-        let claims = serde_json::json!([account.name, account.scopes.join(" ")]);
-        if claims.to_string().len() > CLAIMS_BYTES_MAX {
-            let message = format!(
-                "the name and the scopes do not fit into a token: use at most {CLAIMS_BYTES_MAX} bytes"
-            );
-            return Err(Error::new(400, "ACCOUNT_TOO_LARGE", message));
-        }
+        check_size(account)?;
         let stored = StoredAccount {
             password: passwords::hash(password).await?,
             scopes: account.scopes.clone(),
             generation: None,
         };
         self.replace(&account.name, Some(stored)).await.map(drop)
+    }
+
+    /// Like [`put`](Self::put), but an account that has this password and these scopes stays as it is, and
+    /// keeps its tokens. Returns whether it has changed.
+    pub async fn put_if_changed(&self, account: &Account, password: String) -> Result<bool> {
+        if let Some((stored, _)) = self.read(&account.name).await.map_err(store_error)?
+            && stored.has_scopes(&account.scopes)
+            && self.is_current(&account.name, &stored).await?
+            && passwords::verify(password.clone(), Some(stored.password)).await?
+        {
+            return Ok(false);
+        }
+        self.put(account, password).await.map(|()| true)
+    }
+
+    /// Gives an existing account these scopes, and keeps its password. Returns whether they have changed,
+    /// which revokes its tokens.
+    pub async fn set_scopes(&self, account: &Account) -> Result<bool> {
+        check_size(account)?;
+        let name = &account.name;
+        for _ in 0..ATTEMPTS_MAX {
+            let Some((mut stored, revision)) = self.read(name).await.map_err(store_error)? else {
+                let message = format!("there is no account {name:?}: create it with a password");
+                return Err(Error::new(404, "ACCOUNT_NOT_FOUND", message));
+            };
+            if !self.is_current(name, &stored).await? {
+                let message = "a restore has brought back an earlier password of this account: set a password";
+                return Err(Error::new(409, "ACCOUNT_OUTDATED", message));
+            }
+            if stored.has_scopes(&account.scopes) {
+                return Ok(false);
+            }
+
+            stored.scopes.clone_from(&account.scopes);
+            let replaced = self
+                .try_replace(name, Some(&mut stored), Some(revision))
+                .await;
+            if replaced.map_err(store_error)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Err(contention())
+    }
+
+    /// Whether the stored account has its last change. A restore can bring back an earlier state.
+    async fn is_current(&self, name: &str, stored: &StoredAccount) -> Result<bool> {
+        let id = RevocationId::of_account(name);
+        let last_change = id.stored_generation(&*self.kv, &self.revocations).await;
+        let last_change = last_change.map_err(store_error)?;
+        Ok(stored.generation.is_none_or(|own| own >= last_change))
     }
 
     /// Deletes an account, and revokes all its tokens in all processes. Returns whether it existed.
@@ -192,7 +247,7 @@ impl Accounts {
     /// Writes or deletes an account. Returns whether it existed.
     async fn replace(&self, name: &str, mut new: Option<StoredAccount>) -> Result<bool> {
         for _ in 0..ATTEMPTS_MAX {
-            let replaced = self.try_replace(name, new.as_mut()).await;
+            let replaced = self.try_replace(name, new.as_mut(), None).await;
             if let Some(existed) = replaced.map_err(store_error)? {
                 return Ok(existed);
             }
@@ -201,15 +256,20 @@ impl Accounts {
     }
 
     /// Changes an account and revokes its tokens, in one transaction. `None` after a concurrent change.
+    /// `based_on` is the revision of the account from which the new one has its password.
     async fn try_replace(
         &self,
         name: &str,
         new: Option<&mut StoredAccount>,
+        based_on: Option<i64>,
     ) -> StoreResult<Option<bool>> {
         let (kv, key) = (&*self.kv, self.key(name));
         let found = kv.range(request::get(key.clone())).await?;
         let old = found.kvs.first().map(|old| old.view());
         let revision = old.as_ref().map(|old| old.mod_revision);
+        if based_on.is_some() && based_on != revision {
+            return Ok(None);
+        }
         let old = old.and_then(|old| serde_json::from_slice::<StoredAccount>(&old.value).ok());
         let generation = old.and_then(|old| old.generation).unwrap_or_default();
 
@@ -297,6 +357,17 @@ impl Accounts {
     fn key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
+}
+
+fn check_size(account: &Account) -> Result<()> {
+    let claims = serde_json::json!([account.name, account.scopes.join(" ")]);
+    if claims.to_string().len() > CLAIMS_BYTES_MAX {
+        let message = format!(
+            "the name and the scopes do not fit into a token: use at most {CLAIMS_BYTES_MAX} bytes"
+        );
+        return Err(Error::new(400, "ACCOUNT_TOO_LARGE", message));
+    }
+    Ok(())
 }
 
 impl std::fmt::Debug for Accounts {
