@@ -1,6 +1,6 @@
 //! `import` and `export`: the archives of Nacos' console.
 
-use std::{fs::File, io::Read, path::PathBuf};
+use std::{collections::BTreeSet, fs::File, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::module::Module;
@@ -56,10 +56,8 @@ pub(super) async fn import(
     modules: &[&dyn Module],
 ) -> Result<()> {
     let shown = command.file.display();
-    let mut bytes = Vec::new();
     let file = File::open(&command.file);
-    let read = file.and_then(|file| file.take(archive::BYTES_MAX as u64).read_to_end(&mut bytes));
-    let documents = read.and_then(|_| archive::read(&bytes, namespace, &module_names(modules)));
+    let documents = file.and_then(|file| archive::read(file, namespace, &module_names(modules)));
     let (documents, others) =
         documents.with_context(|| format!("cannot read the archive {shown}"))?;
     for reason in &others {
@@ -145,10 +143,19 @@ pub(super) async fn export(
     }
 
     let modules = module_names(modules);
-    names.retain(|name| match command.apps.is_empty() {
-        true => group(&app(name), &modules).is_some(),
-        false => command.apps.contains(&app(name)),
-    });
+    names.retain(|name| command.apps.is_empty() || command.apps.contains(&app(name)));
+    let (names, own): (Vec<_>, Vec<_>) = names
+        .into_iter()
+        .partition(|name| group(&app(name), &modules).is_some());
+    if !own.is_empty() {
+        let own: BTreeSet<_> = own.iter().map(app).collect();
+        let reason = format!(
+            "an archive for Nacos cannot have the documents of Catena's own services ({}): `catena export DIR` writes them",
+            Vec::from_iter(own).join(", ")
+        );
+        ensure!(command.apps.is_empty() && !names.is_empty(), reason);
+        crate::print_to_stderr(format_args!("left out: {reason}"));
+    }
     ensure!(
         !names.is_empty(),
         "the namespace {namespace} has no documents to export"

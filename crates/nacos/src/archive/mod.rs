@@ -5,9 +5,15 @@
 
 mod zip;
 
-use std::{collections::HashMap, io};
+use std::{
+    collections::HashMap,
+    io::{self, Read, Seek},
+};
 
-use catena_config::{Change, DocumentName, DocumentVersion, center::Attributes};
+use catena_config::{
+    Change, DocumentName, DocumentVersion,
+    center::{Attributes, FOREIGN_BYTES_MAX},
+};
 use serde::{Deserialize, Serialize};
 
 use self::zip::invalid;
@@ -20,6 +26,9 @@ const METADATA_FILE: &str = ".metadata.yml";
 
 /// The largest archive, and the most bytes of its files together. All of them are kept in memory.
 pub const BYTES_MAX: usize = 256 << 20;
+
+/// Enough for the descriptions of 100,000 documents.
+const METADATA_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Default, Deserialize, Serialize)]
 struct Metadata {
@@ -73,11 +82,14 @@ impl Document {
 /// The documents of an archive, with their names in a namespace, and why each other file is none.
 /// `modules` are the names of the built-in services.
 pub fn read(
-    archive: &[u8],
+    archive: impl Read + Seek,
     namespace: &str,
     modules: &[&str],
 ) -> io::Result<(Vec<Document>, Vec<String>)> {
-    let files = zip::read(archive, BYTES_MAX)?;
+    let files = zip::read(archive, BYTES_MAX as u64, |path| match path {
+        METADATA_FILE => METADATA_BYTES_MAX,
+        _ => FOREIGN_BYTES_MAX as u64,
+    })?;
     let Metadata { metadata } = match files.iter().find(|(path, _)| path == METADATA_FILE) {
         Some((_, yaml)) => serde_yaml_ng::from_slice(yaml)
             .map_err(|error| invalid(format!("{METADATA_FILE} is not valid: {error}")))?,
@@ -168,6 +180,18 @@ mod tests {
 
     use super::*;
 
+    fn read(
+        archive: &[u8],
+        namespace: &str,
+        modules: &[&str],
+    ) -> io::Result<(Vec<Document>, Vec<String>)> {
+        super::read(io::Cursor::new(archive), namespace, modules)
+    }
+
+    fn unpack(archive: &[u8], bytes_max: u64) -> io::Result<Vec<(String, Vec<u8>)>> {
+        zip::read(io::Cursor::new(archive), bytes_max, |_| u64::MAX)
+    }
+
     fn example() -> Vec<Document> {
         let change = Change {
             content: "a: 1".into(),
@@ -191,7 +215,7 @@ mod tests {
     fn documents_keep_their_names_formats_and_comments() {
         let archive = write(&example(), &[]).unwrap();
         assert_eq!(
-            zip::read(&archive, BYTES_MAX).unwrap()[0].0,
+            unpack(&archive, u64::MAX).unwrap()[0].0,
             "DEFAULT_GROUP/订单"
         );
         assert_eq!(read(&archive, "dev", &[]).unwrap().0, example());
@@ -247,6 +271,14 @@ mod tests {
     #[test]
     fn files_are_limited_after_decompression() {
         let archive = zip::write(&[("a/b".to_owned(), &[0; 1001][..])]).unwrap();
-        assert!(zip::read(&archive, 1000).is_err() && zip::read(&archive, 1001).is_ok());
+        assert!(unpack(&archive, 1000).is_err() && unpack(&archive, 1001).is_ok());
+
+        let content = vec![0; FOREIGN_BYTES_MAX + 1];
+        let archive = zip::write(&[("a/b".to_owned(), &content[..])]).unwrap();
+        let error = read(&archive, "dev", &[]).unwrap_err().to_string();
+        assert_eq!(
+            error,
+            "the file \"a/b\" has 1536001 bytes, and the limit is 1536000"
+        );
     }
 }

@@ -66,9 +66,10 @@ pub(super) async fn import(State(nacos): State<Nacos>, mut params: Params) -> Re
         .form
         .take_file()
         .ok_or_else(|| refused("file", "is required"))?;
-    let read = spawn_blocking(move || archive::read(&file, &namespace, &modules))
-        .await
-        .map_err(Error::internal)?;
+    let read =
+        spawn_blocking(move || archive::read(std::io::Cursor::new(file), &namespace, &modules))
+            .await
+            .map_err(Error::internal)?;
     let (documents, others) =
         read.map_err(|error| refused("file", &format!("is no archive of Nacos: {error}")))?;
 
