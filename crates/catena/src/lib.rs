@@ -14,7 +14,7 @@
 //! | `new` | `catena new`: creates the package of a service |
 //! | `doctor` | `catena doctor`: checks what `catena run` would start |
 //! | `status` | `catena status`: the health of a running system |
-//! | `backup`, `ctl` | the command lines of `catena backup` and `catena ctl` |
+//! | `backup`, `ctl` | the command lines of `catena backup`, `catena ctl`, `catena apply` and `catena export` |
 //! | `cluster` | the ports and the standard services of `catena cluster` |
 //! | `man` | the manual pages |
 //!
@@ -106,6 +106,14 @@ enum Command {
     Register(Box<register::Options>),
     /// Create the package of a new service
     New(new::NewOptions),
+    /// Publish a folder of configuration documents in one transaction
+    ///
+    /// The folder has a file folder.yaml with its name, and a directory for each application. The
+    /// documents are checked together, and then all changed ones are published, or none. The command
+    /// waits for the running instances, and fails if one of them rejects the change.
+    Apply(catena_ctl::ApplyOptions),
+    /// Write the current configuration documents into a folder for `catena apply`
+    Export(catena_ctl::ExportOptions),
     /// Manage registered services, configuration documents, accounts, orders and queues
     Ctl(ctl::CtlOptions),
     /// Check that this machine and the store can run the services
@@ -198,6 +206,14 @@ fn run_subcommand(arguments: &[String]) -> anyhow::Result<ExitCode> {
         Command::New(options) => new::main(&options),
         Command::Config(options) => run::explain::main(&options),
         Command::Routes(options) => run::routes::main(&options),
+        Command::Apply(options) => {
+            variables::warn_about_typos("apply");
+            ctl::apply(&options)
+        }
+        Command::Export(options) => {
+            variables::warn_about_typos("export");
+            ctl::export(&options)
+        }
         Command::Ctl(options) => {
             variables::warn_about_typos("ctl");
             ctl::run(options)

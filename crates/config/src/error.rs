@@ -167,20 +167,28 @@ impl Error {
         }
     }
 
-    /// The line that this error is about, in the document whose publication was refused.
-    pub fn line_in(&self, format: Format, content: &[u8]) -> Option<usize> {
-        let path = match self {
-            Self::Unreadable {
-                line: line @ 1.., ..
-            } => return Some(*line),
+    /// The path of the value that this error is about.
+    pub(crate) fn path(&self) -> Option<&str> {
+        match self {
             Self::Mistyped { path, .. }
             | Self::Missing { path }
             | Self::Unresolved { path, .. }
             | Self::BadPlaceholder { path, .. }
-            | Self::Sealed { path, .. } => path,
-            Self::Refused(violations) => &violations.first()?.path,
-            _ => return None,
-        };
+            | Self::Sealed { path, .. } => Some(path),
+            Self::Refused(violations) => Some(&violations.first()?.path),
+            _ => None,
+        }
+    }
+
+    /// The line that this error is about, in the document whose publication was refused.
+    pub fn line_in(&self, format: Format, content: &[u8]) -> Option<usize> {
+        if let Self::Unreadable {
+            line: line @ 1.., ..
+        } = self
+        {
+            return Some(*line);
+        }
+        let path = self.path()?;
         // The parser limits the nesting, which the outline relies on.
         format.parse("", content).ok()?;
         outline::line_of(&catena_text::decode(content).ok()?, format, path)

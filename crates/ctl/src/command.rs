@@ -3,10 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
-use catena_app::{
-    App, Settings,
-    module::{Module, command_author, config_center, global_store::why_read_only},
-};
+use catena_app::module::{Module, global_store::why_read_only};
 use catena_client::Kv;
 use catena_registry::{Registry, RegistryOptions};
 
@@ -63,19 +60,30 @@ pub async fn run(
     resource: Resource,
     modules: &[&'static dyn Module],
 ) -> Result<()> {
-    // Keys and sealed values need no store, so these commands also work without one.
-    if let Resource::Config(config::Command::Secret(command)) = resource {
-        return config::run_without_store(options.namespace(), command, modules);
+    match resource {
+        // Keys and sealed values need no store, so these commands also work without one.
+        Resource::Config(config::Command::Secret(command)) => {
+            config::run_without_store(options.namespace(), command, modules)
+        }
+        Resource::Auth(auth::Command::Init { file, issuer }) => auth::init(&file, &issuer),
+        // Documents also have the namespaces of Nacos, which have more characters.
+        Resource::Config(command) => {
+            let publisher = config::Publisher::connect(options, modules).await?;
+            let done = config::run(&publisher.center, options.namespace(), command, modules).await;
+            publisher.close().await;
+            done
+        }
+        resource => run_for_services(options, resource, modules).await,
     }
-    if let Resource::Auth(auth::Command::Init { file, issuer }) = &resource {
-        return auth::init(file, issuer);
-    }
+}
 
-    // Documents also have the namespaces of Nacos, which have more characters.
-    let namespace = match resource {
-        Resource::Config(_) => options.namespace(),
-        _ => options.service_namespace()?,
-    };
+/// Runs a subcommand in a namespace that services can use.
+async fn run_for_services(
+    options: &StoreOptions,
+    resource: Resource,
+    modules: &[&'static dyn Module],
+) -> Result<()> {
+    let namespace = options.service_namespace()?;
     let store = if resource.needs_store() {
         options.connect().await?
     } else {
@@ -99,18 +107,7 @@ pub async fn run(
             svc::run(&registry, command).await?;
             registry.close().await;
         }
-        Resource::Config(command) => {
-            let author = command_author(&store, options.tls.cert.as_ref()).await?;
-            // A namespace of Nacos can have a name that services cannot use.
-            let app =
-                App::with_store(kv.clone(), Settings::new("catena").namespace(namespace)).ok();
-            let center = config_center(kv, modules, app.as_ref()).acting_as(author);
-            let done = config::run(&center, namespace, command, modules).await;
-            if let Some(app) = app {
-                app.shut_down().await;
-            }
-            done?;
-        }
+        Resource::Config(_) => unreachable!("`run` handles this command"),
         Resource::Audit(command) => audit::run(&store, command).await?,
         Resource::Clients(command) => clients::run(&store, command).await?,
         Resource::Database(command) => database::run(kv, namespace, command).await?,

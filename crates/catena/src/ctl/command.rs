@@ -1,9 +1,11 @@
-//! The command line of `catena ctl`.
+//! The command lines of `catena ctl`, `catena apply` and `catena export`.
 
 use std::process::ExitCode;
 
 use anyhow::Result;
-use catena_ctl::{Resource, ServiceCommand, StoreOptions, service_commands};
+use catena_ctl::{
+    ApplyOptions, ExportOptions, Resource, ServiceCommand, StoreOptions, service_commands,
+};
 use clap::{ArgMatches, Command, error::ErrorKind};
 
 use super::queue;
@@ -40,6 +42,19 @@ pub(crate) async fn run(options: CtlOptions) -> Result<ExitCode> {
         CtlCommand::Queue(command) => queue::run(&store, command).await?,
         CtlCommand::Service(BuiltInCommand(command)) => command.run(&store, modules).await?,
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs `catena apply`.
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn apply(options: &ApplyOptions) -> Result<ExitCode> {
+    catena_ctl::apply(options, modules::all()).await
+}
+
+/// Runs `catena export`.
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn export(options: &ExportOptions) -> Result<ExitCode> {
+    catena_ctl::export(options, modules::all()).await?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -4,4 +4,4 @@
 mod command;
 mod queue;
 
-pub(crate) use command::{CtlOptions, run};
+pub(crate) use command::{CtlOptions, apply, export, run};

@@ -150,7 +150,11 @@ impl Applier {
     }
 
     fn tie_known_versions(&mut self) {
-        let earlier = self.fallbacks.histories.values().flat_map(History::versions);
+        let earlier = self
+            .fallbacks
+            .histories
+            .values()
+            .flat_map(History::versions);
         for document in earlier.chain(self.latest.values()) {
             self.ties.add(document);
         }

@@ -89,6 +89,12 @@ impl Reader<'_> {
         }
     }
 
+    /// The name of the strongest document that sets a path.
+    #[doc(hidden)]
+    pub fn document_of(&self, path: &str) -> Option<Arc<str>> {
+        self.snapshot.documents.origin(path)
+    }
+
     /// The top-level keys, as written, of the stored documents of this application and its profile,
     /// in alphabetical order. Documents of `_shared` and plain text are left out.
     pub fn own_keys(&self) -> Vec<String> {

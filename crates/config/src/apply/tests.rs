@@ -439,26 +439,43 @@ fn route_in_effect(applier: &Applier) -> serde_json::Value {
 #[test]
 fn a_rejected_apply_changes_nothing_until_its_fault_is_corrected() {
     let old = document(Layer::App, "user/old", 1, "old = 1");
-    let route = |apply, version| applied(apply, "user/route", version, &format!("route = {version}"));
-    let limit = |apply, version, rate| applied(apply, "user/limit", version, &format!("limits.rate = {rate}"));
+    let route =
+        |apply, version| applied(apply, "user/route", version, &format!("route = {version}"));
+    let limit = |apply, version, rate| {
+        applied(
+            apply,
+            "user/limit",
+            version,
+            &format!("limits.rate = {rate}"),
+        )
+    };
     let mut applier = start(vec![old, route(1, 1), limit(1, 1, 5)]);
     let watched = limits(&mut applier).unwrap();
     applier.confirm();
 
     assert!(!applier.apply(Source::Store, vec![route(2, 2), limit(2, 2, 0)]));
     for name in ["user/old", "user/route", "user/limit"] {
-        assert!(matches!(outcome(&applier, name), Outcome::Rejected(_)), "{name}");
+        assert!(
+            matches!(outcome(&applier, name), Outcome::Rejected(_)),
+            "{name}"
+        );
     }
 
     // The next version of the route builds on the rejected apply. Another document does not.
     let other = document(Layer::App, "user/other", 1, "other = 1");
     applier.apply(Source::Store, vec![route(3, 3), limit(2, 2, 0)]);
-    applier.apply(Source::Store, vec![route(3, 3), limit(2, 2, 0), other.clone()]);
+    applier.apply(
+        Source::Store,
+        vec![route(3, 3), limit(2, 2, 0), other.clone()],
+    );
     let expected = json!({"old": 1, "other": 1, "route": 1, "limits": {"rate": 5}});
     assert_eq!(applier.current().load().tree, expected);
 
     applier.apply(Source::Store, vec![route(3, 3), limit(4, 3, 7), other]);
-    assert_eq!((route_in_effect(&applier), watched.load().rate), (json!(3), 7));
+    assert_eq!(
+        (route_in_effect(&applier), watched.load().rate),
+        (json!(3), 7)
+    );
     assert_eq!(applier.current().load().tree.get("old"), None);
 }
 
@@ -469,8 +486,18 @@ fn a_starting_process_goes_back_before_a_rejected_apply() {
     let mut latest = Vec::new();
     for (version, rate) in [(1, 5), (2, 6), (3, 0)] {
         latest = vec![
-            applied(version, "user/route", version, &format!("route = {version}")),
-            applied(version, "user/limit", version, &format!("limits.rate = {rate}")),
+            applied(
+                version,
+                "user/route",
+                version,
+                &format!("route = {version}"),
+            ),
+            applied(
+                version,
+                "user/limit",
+                version,
+                &format!("limits.rate = {rate}"),
+            ),
         ];
         for document in &latest {
             fallbacks.remember(Arc::new(document.clone()));
@@ -483,5 +510,8 @@ fn a_starting_process_goes_back_before_a_rejected_apply() {
     };
     let mut applier = Applier::start(latest, startup).unwrap();
     let watched = limits(&mut applier).unwrap();
-    assert_eq!((route_in_effect(&applier), watched.load().rate), (json!(2), 6));
+    assert_eq!(
+        (route_in_effect(&applier), watched.load().rate),
+        (json!(2), 6)
+    );
 }

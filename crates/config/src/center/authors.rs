@@ -61,6 +61,9 @@ pub struct Deletion {
     pub at_ms: u64,
     /// The name that the client has claimed.
     pub author: String,
+    /// The apply that has deleted the document, with its comment. Otherwise empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub comment: String,
     /// Who deleted the document; `None` if nobody has verified that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified_author: Option<VerifiedAuthor>,
@@ -94,7 +97,7 @@ impl Deletion {
     }
 }
 
-fn show(verified: Option<&VerifiedAuthor>, claim: &str) -> String {
+pub(super) fn show(verified: Option<&VerifiedAuthor>, claim: &str) -> String {
     let name = verified.map_or_else(|| "unverified".to_owned(), ToString::to_string);
     match claim.is_empty() || claim == name {
         true => name,

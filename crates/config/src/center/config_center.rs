@@ -11,7 +11,7 @@ use catena_client::{
 use futures_util::future::{BoxFuture, try_join};
 
 use super::{
-    Attributes, HistoryEntry, VerifiedAuthor, invariant::InvariantCheck, parsers::AppParser,
+    Attributes, HistoryEntry, VerifiedAuthor, dry_run::AppParser, invariant::InvariantCheck,
     review::Reviewer, shared_watch::SharedWatches,
 };
 use crate::{
@@ -87,9 +87,9 @@ impl ConfigCenter {
     }
 
     /// The first step of every change.
-    pub(super) async fn check_writable(&self, name: &DocumentName) -> Result<()> {
+    pub(super) async fn check_writable(&self, ns: &str) -> Result<()> {
         if let Some(check) = self.read_only_check
-            && let Some(reason) = check(&*self.kv, name.app().ns()).await?
+            && let Some(reason) = check(&*self.kv, ns).await?
         {
             return Err(Error::Refused(vec![Violation {
                 path: String::new(),
@@ -192,23 +192,45 @@ impl ConfigCenter {
         &self,
         name: &DocumentName,
     ) -> Result<BTreeMap<String, Option<ListenerState>>> {
-        let app = name.app().app();
-        let entry = match app == SHARED || app.contains('@') {
-            true => format!("{app}/{}", name.doc()),
-            false => name.doc().to_owned(),
-        };
+        let mut states = self.listeners_of_documents(&[name]).await?;
+        Ok(states.pop().unwrap_or_default())
+    }
 
-        let prefix = name.app().listeners_prefix();
-        let response = self.kv.range(request::get_prefix(prefix.clone())).await?;
-        let mut states = parse_by_name(&response, prefix.len(), |value| {
-            let mut record: ListenerRecord = serde_json::from_slice(value).ok()?;
-            Some(record.remove(&entry))
-        });
-        states.retain(|instance, state| {
-            let id = instance.rsplit('/').next().unwrap_or_default();
-            state.is_some() || !id.starts_with(NACOS_LISTENER)
-        });
-        Ok(states)
+    /// [`document_listeners`](Self::document_listeners) for each of several documents, with one request for
+    /// each application.
+    #[doc(hidden)]
+    pub async fn listeners_of_documents(
+        &self,
+        names: &[&DocumentName],
+    ) -> Result<Vec<BTreeMap<String, Option<ListenerState>>>> {
+        let mut records: BTreeMap<String, BTreeMap<String, ListenerRecord>> = BTreeMap::new();
+        let mut all = Vec::new();
+        for name in names {
+            let prefix = name.app().listeners_prefix();
+            if !records.contains_key(&prefix) {
+                let response = self.kv.range(request::get_prefix(prefix.clone())).await?;
+                let parse = |value: &Bytes| serde_json::from_slice(value).ok();
+                records.insert(
+                    prefix.clone(),
+                    parse_by_name(&response, prefix.len(), parse),
+                );
+            }
+
+            let app = name.app().app();
+            let entry = if app == SHARED || app.contains('@') {
+                name.in_namespace()
+            } else {
+                name.doc().to_owned()
+            };
+            let states = records[&prefix].iter().filter_map(|(instance, record)| {
+                let state = record.get(&entry).cloned();
+                let id = instance.rsplit('/').next().unwrap_or_default();
+                (state.is_some() || !id.starts_with(NACOS_LISTENER))
+                    .then(|| (instance.clone(), state))
+            });
+            all.push(states.collect());
+        }
+        Ok(all)
     }
 
     /// The names of all documents of a namespace.
@@ -220,10 +242,9 @@ impl ConfigCenter {
             ..request::get_prefix(prefix.clone())
         };
         let keys = parse_by_name(&self.kv.range(keys).await?, prefix.len(), |_| Some(()));
-        let names = keys.keys().filter_map(|key| {
-            let (app, doc) = key.split_once('/')?;
-            DocumentName::new(ns, app, doc).ok()
-        });
+        let names = keys
+            .keys()
+            .filter_map(|key| DocumentName::parse_in(ns, key).ok());
         Ok(names.collect())
     }
 
@@ -296,7 +317,7 @@ impl fmt::Debug for ConfigCenter {
 }
 
 /// The keys of a document at one revision.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct StoredState {
     pub(super) content: Option<KeyValueView>,
     pub(super) meta: Option<KeyValueView>,
@@ -304,6 +325,16 @@ pub(super) struct StoredState {
 }
 
 impl StoredState {
+    /// The revisions at which the content, the metadata and the schema were written; 0 for a missing key.
+    pub(super) fn revisions(&self) -> [i64; 3] {
+        [&self.content, &self.meta, &self.schema]
+            .map(|kv| kv.as_ref().map_or(0, |kv| kv.mod_revision))
+    }
+
+    pub(super) fn schema_bytes(&self) -> Option<&[u8]> {
+        self.schema.as_ref().map(|schema| &*schema.value)
+    }
+
     /// The metadata, even if the content was replaced since.
     pub(super) fn last_meta(&self) -> Option<Meta> {
         let meta = self.meta.as_ref()?;

@@ -1,7 +1,9 @@
 //! Deleting documents.
 
+use std::slice;
+
 use catena_client::{
-    pb::{Compare, KeyValue, RequestOp, TxnRequest},
+    pb::{KeyValue, RequestOp},
     request::{self, Operation},
 };
 use catena_runtime::unix_millis;
@@ -9,13 +11,13 @@ use catena_runtime::unix_millis;
 use super::{
     ConfigCenter, Deletion, ExpectedVersion, HISTORY_MAX,
     config_center::not_found,
-    invariant::Edit,
-    publish::{ATTEMPTS_MAX, conflict, expects, unchanged},
+    edit::{Edit, Publication, Update},
+    publish::{ATTEMPTS_MAX, conflict, expects},
 };
-use crate::{DocumentName, Error, Result, documents::KeyKind};
+use crate::{DocumentName, Error, Result};
 
-/// The characters that are kept of a claimed author. All deletions of a document share one key.
-const AUTHOR_CHARS_MAX: usize = 256;
+/// The characters that are kept of a claimed author, and of a comment. All deletions of a document share one key.
+const TEXT_CHARS_MAX: usize = 256;
 
 impl ConfigCenter {
     /// Deletes a document and its gray rules. Its history and its schema stay: a later publication
@@ -31,7 +33,11 @@ impl ConfigCenter {
         author: &str,
         expected: ExpectedVersion,
     ) -> Result<()> {
-        self.check_writable(name).await?;
+        self.check_writable(name.app().ns()).await?;
+        let publication = Publication {
+            author: &shortened(author),
+            ..Publication::default()
+        };
 
         // The create revision of the document that an earlier attempt has tried to delete.
         let mut created_at = None;
@@ -51,31 +57,17 @@ impl ConfigCenter {
                 return Err(conflict(name, &stored));
             }
 
-            self.check_deletion(name).await?;
-            let others = self.check_invariant(Edit { name, new: None }).await?;
             self.complete_history(name, &stored).await?;
-
-            let (no_other_deletion, record) = self.deletion_record(name, author).await?;
-            let gray_rules = request::delete_prefix(name.prefix(KeyKind::Gray));
-            let mut txn = TxnRequest {
-                compare: vec![
-                    unchanged(name, KeyKind::Document, &stored.content),
-                    unchanged(name, KeyKind::Meta, &stored.meta),
-                    no_other_deletion,
-                ],
-                success: vec![
-                    request::delete(name.key(KeyKind::Document)).op(),
-                    request::delete(name.key(KeyKind::Meta)).op(),
-                    gray_rules.op(),
-                    record,
-                ],
-                failure: Vec::new(),
+            let edit = Edit {
+                name: name.clone(),
+                stored,
+                content: Update::Delete,
+                schema: Update::Keep,
             };
-
-            txn.compare.extend(others);
+            let prepared = self.prepare(slice::from_ref(&edit), &publication).await?;
 
             created_at = found;
-            if self.send(txn).await? {
+            if self.send(prepared.into_txn_of(&edit)).await? {
                 return Ok(());
             }
         }
@@ -84,25 +76,27 @@ impl ConfigCenter {
         Err(conflict(name, &stored))
     }
 
-    /// The deletions of a document, latest first, and the revision of their key.
-    pub(super) async fn deletions(&self, name: &DocumentName) -> Result<(Vec<Deletion>, i64)> {
+    /// The deletions of a document, latest first.
+    pub(super) async fn deletions(&self, name: &DocumentName) -> Result<Vec<Deletion>> {
         let response = self.kv.range(request::get(name.deletions_key())).await?;
         let stored = response.kvs.first().map(KeyValue::view).unwrap_or_default();
-        let deletions = serde_json::from_slice(&stored.value).unwrap_or_default();
-        Ok((deletions, stored.mod_revision))
+        Ok(serde_json::from_slice(&stored.value).unwrap_or_default())
     }
 
-    /// The condition and the operation that add a deletion to the history.
-    async fn deletion_record(
+    /// The operation that adds a deletion to the history. It needs no condition of its own, because any other
+    /// deletion also changes the document.
+    pub(super) async fn deletion_record(
         &self,
         name: &DocumentName,
-        author: &str,
-    ) -> Result<(Compare, RequestOp)> {
-        let (mut deletions, revision) = self.deletions(name).await?;
+        version: u64,
+        publication: &Publication<'_>,
+    ) -> Result<RequestOp> {
+        let mut deletions = self.deletions(name).await?;
         let deletion = Deletion {
-            version: self.latest(name).await?.map_or(0, |meta| meta.version),
+            version,
             at_ms: unix_millis(),
-            author: author.chars().take(AUTHOR_CHARS_MAX).collect(),
+            author: shortened(publication.author),
+            comment: shortened(publication.comment),
             verified_author: self.verified_author.clone(),
         };
         deletions.insert(0, deletion);
@@ -110,10 +104,10 @@ impl ConfigCenter {
 
         // Cannot fail: a deletion has only strings and numbers.
         let value = serde_json::to_vec(&deletions).map_err(|_never| Error::Closed)?;
-        let key = name.deletions_key();
-        Ok((
-            request::modified_at(key.clone(), revision),
-            request::put(key, value).op(),
-        ))
+        Ok(request::put(name.deletions_key(), value).op())
     }
+}
+
+fn shortened(text: &str) -> String {
+    text.chars().take(TEXT_CHARS_MAX).collect()
 }

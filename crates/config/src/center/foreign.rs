@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use catena_client::{
     pb::TxnRequest,
     request::{self, Operation},
@@ -12,6 +11,7 @@ use catena_client::{
 use super::{
     ConfigCenter, HistoryEntry, PUBLISHED_BYTES_MAX,
     config_center::StoredState,
+    edit::NewContent,
     publish::{check_content, check_new_content, check_utf8},
 };
 use crate::{DocumentName, Format, Result, documents::encode, error::check_limit};
@@ -37,14 +37,16 @@ impl ConfigCenter {
         &self,
         name: &DocumentName,
         stored: &StoredState,
+        schema: Option<&[u8]>,
         format: Format,
-        content: &Bytes,
-        was_published: bool,
+        new: &NewContent,
     ) -> Result<()> {
+        let content = &new.bytes;
         // A document that came from another program can be edited and rolled back in all ways.
-        let is_foreign = (self.attributes.is_some() || was_published || stored.is_foreign(name))
-            && stored.schema.is_none()
-            && !self.has_parser(name);
+        let is_foreign =
+            (self.attributes.is_some() || new.was_published || stored.is_foreign(name))
+                && schema.is_none()
+                && !self.has_parser(name);
         let bytes_max = if is_foreign {
             FOREIGN_BYTES_MAX
         } else {
@@ -52,15 +54,28 @@ impl ConfigCenter {
         };
         check_limit("bytes in a published document", content.len(), bytes_max)?;
 
-        match (is_foreign, was_published) {
+        match (is_foreign, new.was_published) {
             (true, true) => Ok(()),
             (true, false) => check_utf8(name, format, content),
-            (false, true) => check_content(name, format, content, stored.schema.as_ref()),
+            (false, true) => check_content(name, format, content, schema),
             (false, false) => {
                 check_new_content(name, format, content)?;
-                check_content(name, format, content, stored.schema.as_ref())
+                check_content(name, format, content, schema)
             }
         }
+    }
+
+    /// Runs [`complete_history`](Self::complete_history) after this content was published.
+    pub(super) async fn complete_history_after(
+        &self,
+        name: &DocumentName,
+        content: &[u8],
+    ) -> Result<()> {
+        if content.len() > PUBLISHED_BYTES_MAX {
+            let (stored, _) = self.read(name).await?;
+            self.complete_history(name, &stored).await?;
+        }
+        Ok(())
     }
 
     /// Adds the current version to the history, if it is too large to be written twice in one request. That
@@ -93,7 +108,7 @@ impl ConfigCenter {
 }
 
 impl StoredState {
-    fn entry(&self) -> Option<HistoryEntry> {
+    pub(super) fn entry(&self) -> Option<HistoryEntry> {
         HistoryEntry::decode(&self.meta.as_ref()?.value)
     }
 

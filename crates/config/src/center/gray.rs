@@ -10,7 +10,10 @@ use catena_client::{
 
 use super::{
     Attributes, Change, ConfigCenter, ExpectedVersion,
+    conditions::Conditions,
     config_center::{CurrentDocument, StoredState, not_found, parse_by_name, retry_compacted},
+    edit::NewContent,
+    parsers::{NewVersion, Proposal},
     publish::{ATTEMPTS_MAX, PUBLISHED_BYTES_MAX, TxnPart, conflict, expects, unchanged},
 };
 use crate::{DocumentName, Error, GrayRule, Meta, Result, documents::KeyKind, error::check_limit};
@@ -31,7 +34,7 @@ impl ConfigCenter {
         gray: &GrayRule,
     ) -> Result<()> {
         gray.check(rule)?;
-        self.check_writable(name).await?;
+        self.check_writable(name.app().ns()).await?;
         let key = name.gray_key(rule)?;
 
         // Cannot fail: a rule has only strings and numbers.
@@ -160,7 +163,7 @@ impl ConfigCenter {
 
     /// Deletes a gray rule. Its instances return to the document that all other instances use.
     pub async fn remove_gray_rule(&self, name: &DocumentName, rule: &str) -> Result<()> {
-        self.check_writable(name).await?;
+        self.check_writable(name.app().ns()).await?;
         let deleted = self
             .kv
             .delete_range(request::delete(name.gray_key(rule)?))
@@ -182,11 +185,17 @@ impl ConfigCenter {
         let format = gray
             .format
             .unwrap_or_else(|| stored.meta_or_default(name, &current.value).format);
-        let content = Bytes::from(gray.content.clone());
-        self.check_document(name, stored, format, &content, false)?;
-        self.check_with_parsers(name, format, &content, true)
-            .await
-            .map(drop)
+        let new = NewContent {
+            bytes: Bytes::from(gray.content.clone()),
+            format: Some(format),
+            was_published: false,
+        };
+        self.check_document(name, stored, stored.schema_bytes(), format, &new)?;
+
+        let proposal = Proposal::of(NewVersion::gray(name, format, &new.bytes));
+        self.check_together(&proposal, &mut Conditions::default())
+            .await?;
+        Ok(())
     }
 }
 

@@ -47,7 +47,7 @@ impl ConfigCenter {
 
     /// Like [`history`](Self::history), with the verified authors and the deletions.
     pub async fn history_entries(&self, name: &DocumentName) -> Result<Vec<HistoryEntry>> {
-        let (deletions, _) = self.deletions(name).await?;
+        let deletions = self.deletions(name).await?;
         let mut entries = self.publications(name).await?;
         if deletions.iter().any(|deletion| deletion.version == 0) {
             let unpublished = StoredState::default().meta_or_default(name, &Bytes::new());

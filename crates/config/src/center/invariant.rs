@@ -9,19 +9,20 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use catena_client::{
-    pb::{Compare, KeyValue, RangeRequest},
+    pb::{KeyValue, RangeRequest},
     request,
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{ConfigCenter, parsers::AppParser};
-use crate::{
-    AppName, DocumentName, Error, Result,
-    documents::{Document, KeyKind},
-    sources::Scope,
-    tree,
+use super::{
+    ConfigCenter,
+    conditions::Conditions,
+    dry_run::{AppParser, with_versions},
+    parsers::Proposal,
+    review::{Draft, Refusal},
 };
+use crate::{AppName, Error, Result, apply::Snapshot, documents::KeyKind, sources::Scope, tree};
 
 /// A condition that no change may break further than it is broken already.
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +49,11 @@ impl Tables {
     pub fn table(&self, application: &str) -> &Value {
         self.tables.get(application).unwrap_or(&Value::Null)
     }
+
+    fn insert(&mut self, application: &str, process: &Snapshot) {
+        let table = process.tree[application].clone();
+        self.tables.insert(application.to_owned(), table);
+    }
 }
 
 /// Whether a text has a sealed value, or a placeholder that only the environment of a process defines.
@@ -64,14 +70,6 @@ pub fn read<T: DeserializeOwned>(value: &Value) -> Option<T> {
 pub(super) struct InvariantCheck {
     invariant: Invariant,
     parsers: Vec<AppParser>,
-}
-
-/// A change of one document.
-#[derive(Clone, Copy)]
-pub(super) struct Edit<'a> {
-    pub(super) name: &'a DocumentName,
-    /// `None` for a deletion.
-    pub(super) new: Option<&'a Document>,
 }
 
 impl ConfigCenter {
@@ -95,33 +93,47 @@ impl ConfigCenter {
         let Some(check) = &self.invariant else {
             return Ok(Tables::default());
         };
-        let (mut tables, _) = self.read_tables(check, ns, None, &mut Vec::new()).await?;
-        tables.value_of_key = self.read_key(check, ns, &mut Vec::new()).await?;
+        let mut conditions = Conditions::default();
+        let mut tables = Tables::default();
+        for parser in &check.parsers {
+            let scope = Scope::new(ns, &parser.application, None)?;
+            if let Ok(process) = self
+                .baseline(parser, &scope, &mut conditions)
+                .await?
+                .process
+            {
+                tables.insert(&parser.application, &process.snapshot());
+            }
+        }
+        tables.value_of_key = self.read_key(check, ns, &mut conditions).await?;
         Ok(tables)
     }
 
-    /// Fails if a change violates the invariant. Returns the conditions under which the result holds.
-    pub(super) async fn check_invariant(&self, edit: Edit<'_>) -> Result<Vec<Compare>> {
+    /// Fails if a change violates the invariant. Adds the conditions under which the result holds.
+    pub(super) async fn check_invariant(
+        &self,
+        proposal: &Proposal<'_>,
+        draft: &Draft<'_>,
+        conditions: &mut Conditions,
+    ) -> Result<(), Refusal> {
         let is_read = |check: &&Arc<InvariantCheck>| {
-            check.parsers.iter().any(|parser| parser.reads(edit.name))
+            let mut names = proposal.versions.iter().map(|version| &version.name);
+            names.any(|name| check.parsers.iter().any(|parser| parser.reads(name)))
         };
         let Some(check) = self.invariant.as_ref().filter(is_read) else {
-            return Ok(Vec::new());
+            return Ok(());
         };
 
-        let (ns, mut conditions) = (edit.name.app().ns(), Vec::new());
-        let (mut before, mut after) = self
-            .read_tables(check, ns, Some(edit), &mut conditions)
-            .await?;
+        let (mut before, mut after) = self.read_tables(check, proposal, draft, conditions).await?;
         if before == after {
-            return Ok(conditions);
+            return Ok(());
         }
 
-        before.value_of_key = self.read_key(check, ns, &mut conditions).await?;
+        before.value_of_key = self.read_key(check, draft.namespace, conditions).await?;
         after.value_of_key = before.value_of_key.clone();
         match (check.invariant.violation)(&before, &after) {
-            Some((path, message)) => Err(Error::explained(&path, message)),
-            None => Ok(conditions),
+            Some((path, message)) => Err(draft.refuse(&path, message)),
+            None => Ok(()),
         }
     }
 
@@ -129,18 +141,34 @@ impl ConfigCenter {
     async fn read_tables(
         &self,
         check: &InvariantCheck,
-        ns: &str,
-        edit: Option<Edit<'_>>,
-        conditions: &mut Vec<Compare>,
+        proposal: &Proposal<'_>,
+        draft: &Draft<'_>,
+        conditions: &mut Conditions,
     ) -> Result<(Tables, Tables)> {
-        let (mut before, mut after) = (Tables::default(), Tables::default());
+        let mut before = Tables::default();
+        let mut after = Tables::default();
         for parser in &check.parsers {
-            let scope = Scope::new(ns, &parser.application, None)?;
-            let (stored, fallbacks) = self.read_others(scope, conditions).await?;
-            let edit = edit.filter(|edit| parser.reads(edit.name));
-            let (old, new) = parser.tables(stored, fallbacks, edit);
-            before.tables.insert(parser.application.clone(), old);
-            after.tables.insert(parser.application.clone(), new);
+            let application = &parser.application;
+            let mut effects = draft
+                .effects
+                .iter()
+                .filter(|effect| !effect.scope.has_profile());
+            if let Some(effect) = effects.find(|effect| effect.application == *application) {
+                if let Some(old) = &effect.old {
+                    before.insert(application, old);
+                }
+                after.insert(application, &effect.new);
+                continue;
+            }
+
+            let scope = Scope::new(draft.namespace, application, None)?;
+            let baseline = self.baseline(parser, &scope, conditions).await?;
+            if let Ok(mut process) = baseline.process {
+                before.insert(application, &process.snapshot());
+                let versions = proposal.versions_in(&scope);
+                process.receive(with_versions(&baseline.stored, &versions));
+                after.insert(application, &process.snapshot());
+            }
         }
         Ok((before, after))
     }
@@ -151,7 +179,7 @@ impl ConfigCenter {
         &self,
         check: &InvariantCheck,
         ns: &str,
-        conditions: &mut Vec<Compare>,
+        conditions: &mut Conditions,
     ) -> Result<Bytes> {
         for application in check.invariant.applications {
             let prefix = AppName::new(ns, application)?.prefix(KeyKind::Document);
@@ -169,7 +197,7 @@ impl ConfigCenter {
         let response = self.kv.range(request::get(key.clone())).await;
         let response = response.map_err(|error| unreadable(&key, error))?;
         let found = response.kvs.first().map(KeyValue::view).unwrap_or_default();
-        conditions.push(request::modified_at(key, found.mod_revision));
+        conditions.add_key(key, found.mod_revision);
         Ok(found.value)
     }
 }

@@ -13,15 +13,22 @@
 //! | `/config-meta/v1/{ns}/{app}/{doc}` | version, format, author, comment and time as JSON: [`Meta`](crate::Meta) |
 //! | `/config-history/v1/{ns}/{app}/{doc}/{version:020}` | metadata and content of a version |
 //! | `/config-history/v1/{ns}/{app}/{doc}!deletions` | the last [`Deletion`]s as a JSON list, latest first |
+//! | `/config-history/v1/{ns}/{app}/{doc}!replaced`, `…!replaced-schema` | the content without a version, or the schema, that an apply has replaced |
+//! | `/config-history/v1/{ns}/!folders/{name}` | which documents a folder has applied, and how to undo its last apply |
 //! | `/config-gray/v1/{ns}/{app}/{doc}/{rule}` | a [`GrayRule`](crate::GrayRule): a document for some instances |
 //! | `/config-listener/v1/{ns}/{app}/{instance}` | which versions an instance has applied; expires with its lease |
 //! | `/config-schema/v1/{ns}/{app}/{doc}` | the JSON Schema of the document |
 
 mod authors;
+mod conditions;
 mod config_center;
 mod content_watch;
 mod delete;
+mod dry_run;
+mod edit;
 mod event_log;
+#[doc(hidden)]
+pub mod folder;
 mod foreign;
 mod gray;
 mod history;

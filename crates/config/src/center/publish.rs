@@ -1,27 +1,21 @@
 //! Publishing documents.
 
-use std::{fmt, time::Duration};
+use std::{fmt, slice, time::Duration};
 
 use bytes::Bytes;
 use catena_client::{
-    pb::{Compare, DeleteRangeRequest, KeyValueView, RangeRequest, RequestOp, TxnRequest},
-    request::{self, Operation},
+    pb::{Compare, KeyValueView, RequestOp, TxnRequest},
+    request,
 };
-use catena_runtime::unix_millis;
 use tokio::time::sleep;
 
 use super::{
     ConfigCenter, HistoryEntry,
     config_center::StoredState,
-    history::{HISTORY_MAX, replaced_version_has_expired},
+    edit::{Edit, NewContent, Publication, Update},
     schema::Schema,
 };
-use crate::{
-    DocumentName, Error, Format, Meta, Result,
-    documents::{KeyKind, encode, sha256},
-    error::check_limit,
-    seal,
-};
+use crate::{DocumentName, Error, Format, Meta, Result, documents::KeyKind, seal};
 
 /// Attempts to change a document, its gray rules or its schema while others change it, and to send
 /// a transaction whose outcome is unknown.
@@ -30,18 +24,11 @@ pub(super) const ATTEMPTS_MAX: usize = 16;
 /// The longest pause between attempts. Each pause is a random part of it.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// The longest author or comment, in bytes.
-const TEXT_BYTES_MAX: usize = 4096;
-
 /// The largest document that can be published.
 ///
 /// A publication writes the document twice, as the current version and into the history, in one
 /// request. By default a store accepts requests of up to 1.5 MiB.
 pub const PUBLISHED_BYTES_MAX: usize = 700 * 1024;
-
-/// The most documents of one application. Most teams that come from Nacos have all their documents in
-/// one group, and Dubbo publishes several for each interface.
-const DOCUMENTS_MAX: usize = 10_000;
 
 /// What a publisher expects to replace. Any other current version is an [`Error::Conflict`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +78,8 @@ pub(super) struct TxnPart {
 }
 
 impl ConfigCenter {
-    /// Publishes a document as the next version, and returns its metadata.
+    /// Publishes a document as the next version, and returns its metadata. If the current version has the
+    /// same content and format, it stays, and its metadata is returned.
     ///
     /// Fails if the document cannot be parsed, violates its schema, or does not replace the
     /// expected version.
@@ -132,102 +120,75 @@ impl ConfigCenter {
         condition: Condition<'_>,
         extra: TxnPart,
     ) -> Result<Meta> {
-        check_sizes(&change)?;
-        self.check_writable(name).await?;
+        self.check_writable(name.app().ns()).await?;
 
-        let publication = format!("{:032x}", rand::random::<u128>());
+        let id = format!("{:032x}", rand::random::<u128>());
+        let publication = Publication {
+            id: &id,
+            author: &change.author,
+            comment: &change.comment,
+            apply: None,
+        };
         for _ in 0..ATTEMPTS_MAX {
             let (stored, _) = self.read(name).await?;
             self.complete_history(name, &stored).await?;
-            if let Some(meta) = stored
-                .matching_meta()
-                .filter(|meta| meta.publication == publication)
-            {
+            if let Some(meta) = stored.matching_meta().filter(|meta| meta.publication == id) {
                 return Ok(meta);
             }
             if !condition(&stored) {
                 return Err(conflict(name, &stored));
             }
 
-            if stored.content.is_none() {
-                self.check_document_count(name).await?;
+            let edit = Edit {
+                name: name.clone(),
+                stored,
+                content: Update::Set(NewContent {
+                    bytes: change.content.clone(),
+                    format: change.format,
+                    was_published: extra.was_published,
+                }),
+                schema: Update::Keep,
+            };
+            let prepared = self.prepare(slice::from_ref(&edit), &publication).await?;
+            // Cannot fail: the edit sets the content.
+            let entry = prepared.writes.iter().find_map(|write| write.entry.clone());
+            let entry = entry.ok_or(Error::Closed)?;
+            if extra.operations.is_empty()
+                && let Some(current) = self.same_version(&edit.stored, &entry)
+            {
+                return Ok(current);
             }
 
-            let last = match stored.last_meta() {
-                Some(meta) => Some(meta),
-                None => self.latest(name).await?,
-            };
-            let meta = next_meta(name, &stored, last, &change, &publication);
-            self.check_document(
-                name,
-                &stored,
-                meta.format,
-                &change.content,
-                extra.was_published,
-            )?;
-
-            let mut entry = HistoryEntry::new(meta.clone(), self.verified_author.clone());
-            entry.attributes = stored.attributes();
-            entry
-                .attributes
-                .extend(self.attributes.clone().unwrap_or_default());
-            entry.attributes.retain(|_, value| !value.is_empty());
-
-            let attribute_bytes = entry.attributes.values().map(String::len).sum();
-            check_limit(
-                "bytes in the attributes of a document",
-                attribute_bytes,
-                TEXT_BYTES_MAX,
-            )?;
-
-            let others = self
-                .check_with_parsers(name, meta.format, &change.content, false)
-                .await?;
-
-            let last_to_delete = self
-                .last_version_to_delete(name, meta.version, meta.at_ms)
-                .await?;
-            let mut txn = transaction(
-                name,
-                &stored,
-                &entry,
-                &change.content,
-                last_to_delete,
-                &extra,
-            )?;
-
-            txn.compare.extend(others);
+            let mut txn = prepared.into_txn_of(&edit);
+            txn.compare.extend(extra.compare.iter().cloned());
+            txn.success.extend(extra.operations.iter().cloned());
             if self.send(txn).await? {
-                if change.content.len() > PUBLISHED_BYTES_MAX {
-                    self.complete_history(name, &self.read(name).await?.0)
-                        .await?;
-                }
-                return Ok(meta);
+                self.complete_history_after(name, &change.content).await?;
+                return Ok(entry.meta);
             }
 
             // Either another publisher was faster, or this transaction succeeded earlier and its
             // response was lost. In the second case, the document has this publication's id, or the
             // history has it if the document was replaced in between.
-            if self.is_published(name, &meta).await? {
-                return Ok(meta);
+            if self.is_published(name, &entry.meta).await? {
+                return Ok(entry.meta);
             }
-            sleep(PAUSE_MAX.mul_f64(rand::random())).await;
+            pause().await;
         }
 
         let (stored, _) = self.read(name).await?;
         Err(conflict(name, &stored))
     }
 
-    /// Checks that an application may have one more document.
-    ///
-    /// The limit is not exact: if two documents are created at the same time, both may pass.
-    async fn check_document_count(&self, name: &DocumentName) -> Result<()> {
-        let count = RangeRequest {
-            count_only: true,
-            ..request::get_prefix(name.app().prefix(KeyKind::Document))
-        };
-        let count = usize::try_from(self.kv.range(count).await?.count).unwrap_or(0);
-        check_limit("documents of an application", count + 1, DOCUMENTS_MAX)
+    /// The current version, if the new one would change nothing.
+    fn same_version(&self, stored: &StoredState, new: &HistoryEntry) -> Option<Meta> {
+        let current = stored.matching_meta()?;
+        // For clients of Nacos, the comment is the description of the document.
+        let has_same_description = self.attributes.is_none() || current.comment == new.meta.comment;
+        let is_same = current.sha256 == new.meta.sha256
+            && current.format == new.meta.format
+            && stored.attributes() == new.attributes;
+        (is_same && has_same_description).then_some(current)
     }
 
     /// Sends a conditional transaction, and returns whether its conditions held.
@@ -241,7 +202,7 @@ impl ConfigCenter {
                 Ok(response) => return Ok(response.succeeded),
                 Err(error) if error.is_transient() && attempts < ATTEMPTS_MAX => {
                     attempts += 1;
-                    sleep(PAUSE_MAX.mul_f64(rand::random())).await;
+                    pause().await;
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -249,35 +210,18 @@ impl ConfigCenter {
     }
 
     /// Whether the history has this version from this publication.
-    async fn is_published(&self, name: &DocumentName, meta: &Meta) -> Result<bool> {
+    pub(super) async fn is_published(&self, name: &DocumentName, meta: &Meta) -> Result<bool> {
         match self.version(name, meta.version).await {
             Ok(version) => Ok(version.meta.publication == meta.publication),
             Err(Error::Absent { .. }) => Ok(false),
             Err(error) => Err(error),
         }
     }
-
-    /// The last version that the publication of `version` deletes from the history, with all earlier
-    /// ones; 0 for none. Of the versions that are too old, it deletes only the oldest one.
-    async fn last_version_to_delete(
-        &self,
-        name: &DocumentName,
-        version: u64,
-        now_ms: u64,
-    ) -> Result<u64> {
-        let by_count = version.saturating_sub(HISTORY_MAX);
-        let by_age = match &self.oldest(name).await?[..] {
-            [oldest, next] if replaced_version_has_expired(next, now_ms) => oldest.version,
-            _ => 0,
-        };
-        Ok(by_count.max(by_age))
-    }
 }
 
-fn check_sizes(change: &Change) -> Result<()> {
-    let text = |what, text: &str| check_limit(what, text.len(), TEXT_BYTES_MAX);
-    text("bytes in an author's name", &change.author)?;
-    text("bytes in a comment", &change.comment)
+/// Waits before the next attempt.
+pub(super) async fn pause() {
+    sleep(PAUSE_MAX.mul_f64(rand::random())).await;
 }
 
 /// The condition that the current version is the expected one.
@@ -295,34 +239,6 @@ pub(super) fn conflict(name: &DocumentName, stored: &StoredState) -> Error {
     Error::Conflict {
         document: name.to_string(),
         current: stored.version(),
-    }
-}
-
-/// The metadata of a change.
-fn next_meta(
-    name: &DocumentName,
-    stored: &StoredState,
-    last: Option<Meta>,
-    change: &Change,
-    publication: &str,
-) -> Meta {
-    let format = change
-        .format
-        .or_else(|| last.as_ref().map(|meta| meta.format))
-        .or_else(|| Format::of_file(name.doc()))
-        .unwrap_or(Format::Text);
-
-    Meta {
-        // `last` is from the history if the document was deleted, so no version number is used
-        // twice.
-        version: last.map_or(0, |meta| meta.version) + 1,
-        format,
-        sha256: sha256(&change.content),
-        author: change.author.clone(),
-        comment: change.comment.clone(),
-        at_ms: unix_millis(),
-        schema: stored.schema.is_some(),
-        publication: publication.to_owned(),
     }
 }
 
@@ -359,14 +275,14 @@ pub(super) fn check_content(
     name: &DocumentName,
     format: Format,
     content: &Bytes,
-    schema: Option<&KeyValueView>,
+    schema: Option<&[u8]>,
 ) -> Result<()> {
     let parsed = format.parse(name.doc(), content)?;
     for value in parsed.values() {
         seal::check_envelopes(value)?;
     }
     match schema {
-        Some(schema) => Schema::parse(&schema.value)?.check_document(name.doc(), format, &parsed),
+        Some(schema) => Schema::parse(schema)?.check_document(name.doc(), format, &parsed),
         None => Ok(()),
     }
 }
@@ -377,59 +293,12 @@ pub(super) fn unchanged(name: &DocumentName, kind: KeyKind, kv: &Option<KeyValue
     request::modified_at(name.key(kind), mod_revision)
 }
 
-fn transaction(
-    name: &DocumentName,
-    stored: &StoredState,
-    entry: &HistoryEntry,
-    content: &Bytes,
-    last_to_delete: u64,
-    extra: &TxnPart,
-) -> Result<TxnRequest> {
-    let meta = &entry.meta;
-    let mut compare = vec![
-        unchanged(name, KeyKind::Document, &stored.content),
-        unchanged(name, KeyKind::Meta, &stored.meta),
-        unchanged(name, KeyKind::Schema, &stored.schema),
-    ];
-    if stored.meta.is_none() {
-        // If the document is published and deleted in the meantime, the other conditions hold
-        // again. But the history then has this version.
-        compare.push(request::absent(name.history_key(meta.version)));
-    }
-    compare.extend(extra.compare.iter().cloned());
-
-    let history = encode(entry, content);
-    let encoded = serde_json::to_vec(entry).ok().zip(history);
-    // Cannot fail: metadata has only strings and numbers.
-    let (meta_json, history) = encoded.ok_or(Error::Closed)?;
-    let mut success = vec![
-        request::put(name.key(KeyKind::Document), content.clone()).op(),
-        request::put(name.key(KeyKind::Meta), meta_json).op(),
-    ];
-    if content.len() <= PUBLISHED_BYTES_MAX {
-        success.push(request::put(name.history_key(meta.version), history).op());
-    }
-
-    if last_to_delete > 0 {
-        let delete_expired = DeleteRangeRequest {
-            key: name.history_key(0).into(),
-            range_end: name.history_key(last_to_delete + 1).into(),
-            prev_kv: false,
-        };
-        success.push(delete_expired.op());
-    }
-
-    success.extend(extra.operations.iter().cloned());
-    Ok(TxnRequest {
-        compare,
-        success,
-        failure: Vec::new(),
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use crate::center::folder::EmptyStore;
 
     #[test]
     fn only_utf8_without_duplicate_keys_is_published() {
@@ -457,34 +326,28 @@ mod tests {
         assert_eq!(check(Format::Text, b"a\0"), Ok(()));
     }
 
-    #[test]
-    fn a_new_document_does_not_replace_a_version_in_the_history() {
+    #[tokio::test]
+    async fn a_new_document_does_not_replace_a_version_in_the_history() {
         let name = DocumentName::new("prod", "shop", "app").unwrap();
-        let stored = StoredState {
-            content: None,
-            meta: None,
-            schema: None,
+        let edit = Edit {
+            name: name.clone(),
+            stored: StoredState::default(),
+            content: Update::Set(NewContent {
+                bytes: Bytes::from_static(b"a"),
+                format: None,
+                was_published: false,
+            }),
+            schema: Update::Keep,
         };
 
-        let change = Change {
-            content: Bytes::from_static(b"a"),
-            ..Change::default()
-        };
-        let meta = next_meta(&name, &stored, None, &change, "4f");
-
-        let extra = TxnPart::default();
-        let txn = transaction(
-            &name,
-            &stored,
-            &HistoryEntry::new(meta, None),
-            &change.content,
-            0,
-            &extra,
-        )
-        .unwrap();
-
-        let is_new = request::absent(name.history_key(1));
-        assert!(txn.compare.contains(&is_new));
+        let center = ConfigCenter::new(Arc::new(EmptyStore));
+        let publication = Publication::default();
+        let prepared = center.prepare(slice::from_ref(&edit), &publication).await;
+        let txn = prepared.unwrap().into_txn_of(&edit);
+        assert!(
+            txn.compare
+                .contains(&request::modified_at(name.history_key(1), 0))
+        );
     }
 
     #[test]

@@ -135,6 +135,18 @@ impl DocumentName {
         &self.doc
     }
 
+    /// The name without the namespace: `{application}/{document}`.
+    #[doc(hidden)]
+    pub fn in_namespace(&self) -> String {
+        format!("{}/{}", self.app.app, self.doc)
+    }
+
+    /// The opposite of [`in_namespace`](Self::in_namespace).
+    pub(crate) fn parse_in(ns: &str, name: &str) -> Result<Self> {
+        let (app, doc) = name.split_once('/').unwrap_or((name, ""));
+        Self::new(ns, app, doc)
+    }
+
     /// The keys of the content and of the metadata.
     #[doc(hidden)]
     pub fn keys(&self) -> [String; 2] {
@@ -161,6 +173,16 @@ impl DocumentName {
     /// No name contains `!`.
     pub(crate) fn deletions_key(&self) -> String {
         format!("{}!deletions", self.key(KeyKind::History))
+    }
+
+    /// The key with the content or the schema that the last apply has replaced, if that has no version.
+    pub(crate) fn replaced_key(&self, kind: KeyKind) -> String {
+        let suffix = if kind == KeyKind::Schema {
+            "-schema"
+        } else {
+            ""
+        };
+        format!("{}!replaced{suffix}", self.key(KeyKind::History))
     }
 
     pub(crate) fn gray_key(&self, rule: &str) -> Result<String> {

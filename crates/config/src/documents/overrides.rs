@@ -41,8 +41,8 @@ impl std::fmt::Debug for Override {
 
 impl DocumentSet {
     /// The values below a top-level key that stored documents have, and the merged tree lacks.
-    pub(crate) fn overrides(&self, key: &str) -> Vec<Override> {
-        let (merged, mut all) = (self.merged(), Vec::new());
+    pub(crate) fn overrides(&self, key: &str, merged: &Value) -> Vec<Override> {
+        let mut all = Vec::new();
         for (id, parsed) in self.0.iter().filter(|(id, _)| id.layer.is_stored()) {
             let Some(own) = parsed.unsealed.get(key) else {
                 continue;
@@ -69,13 +69,13 @@ fn compare(path: &str, own: &Value, merged: &Value, lost: &mut dyn FnMut(&str, O
                 compare(&tree::join(path, key), own, merged, lost);
             }
         }
-        (Value::Array(own), Value::Array(merged)) => {
+        (Value::Array(own), Value::Array(merged)) if own != merged => {
             let merged = std::collections::HashSet::<&Value>::from_iter(merged);
             for entry in own.iter().filter(|entry| !merged.contains(entry)) {
                 lost(path, Some(entry.to_string()));
             }
         }
-        (Value::Null, _) => {}
+        (Value::Array(_), Value::Array(_)) | (Value::Null, _) => {}
         (Value::Object(own), _) if own.is_empty() => {}
         (Value::Object(_) | Value::Array(_), _) => lost(path, Some(own.to_string())),
         _ if own != merged => lost(path, None),

@@ -7,7 +7,7 @@ use super::SealError;
 use crate::documents::check_name;
 
 /// The start of sealed values in all formats.
-pub(super) const PREFIX: &str = "enc:v";
+pub(crate) const PREFIX: &str = "enc:v";
 
 /// The start of sealed values in the format that this release supports.
 pub(super) const FORMAT: &str = "enc:v1:";

@@ -27,7 +27,7 @@ mod keyring;
 mod tests;
 mod unseal;
 
-pub(crate) use envelope::is_sealed;
+pub(crate) use envelope::{PREFIX, is_sealed};
 pub use error::SealError;
 pub use keyring::Keyring;
-pub(crate) use unseal::{Unsealer, check_envelopes, mask};
+pub(crate) use unseal::{Unsealer, check_envelopes, contains_sealed, mask};

@@ -72,7 +72,7 @@ pub(crate) fn mask(tree: &Value) -> Value {
     }
 }
 
-fn contains_sealed(tree: &Value) -> bool {
+pub(crate) fn contains_sealed(tree: &Value) -> bool {
     match tree {
         Value::String(text) => is_sealed(text),
         Value::Array(list) => list.iter().any(contains_sealed),

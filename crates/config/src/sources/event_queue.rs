@@ -84,7 +84,9 @@ impl EventQueue {
     pub(super) fn take_complete(&mut self, watches: &[usize]) -> Vec<Event> {
         let next_revisions = watches.iter().map(|watch| self.next_revisions[*watch]);
         let incomplete = next_revisions.min().unwrap_or(i64::MAX);
-        let count = self.events.partition_point(|event| event.revision() < incomplete);
+        let count = self
+            .events
+            .partition_point(|event| event.revision() < incomplete);
         self.events.drain(..count).collect()
     }
 

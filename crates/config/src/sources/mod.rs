@@ -19,6 +19,6 @@ pub(crate) use files::follow as follow_files;
 pub(crate) use history::{Histories, History};
 pub(crate) use initial_load::{InitialLoad, file_layers, load_local_documents};
 pub(crate) use last_good::{LastGood, LastGoodWriter, save_all as save_last_good};
-pub(crate) use store::read_published;
+pub(crate) use store::{Reading, read_published};
 pub(crate) use stored_documents::{Scope, StorePosition};
 pub(crate) use update::{Source, SourceUpdate, StoreUpdate};

@@ -179,7 +179,7 @@ impl StoreWatcher {
 
     /// Reads all keys of the scope. Returns the histories of the documents.
     async fn read_all(&mut self) -> Result<Histories> {
-        let read = read_scope(&*self.kv, &self.scope, &READ_KINDS).await;
+        let read = read_with_histories(&*self.kv, &self.scope, &READ_KINDS).await;
         let (mut stored, histories) = read.map_err(|error| self.interrupted_by(error))?;
         let position = stored.position;
 
@@ -236,7 +236,9 @@ impl StoreWatcher {
         loop {
             for &watch in &of_documents {
                 if let Some(revision) = queue.waits_for(watch)
-                    && self.is_unchanged(watched[watch].0, queue.next_revision(watch), revision).await?
+                    && self
+                        .is_unchanged(watched[watch].0, queue.next_revision(watch), revision)
+                        .await?
                 {
                     queue.skip_to(watch, revision);
                 }
@@ -336,7 +338,11 @@ impl StoreWatcher {
         Ok(metas)
     }
 
-    fn meta_request(&self, (app, kind): (usize, KeyKind), event: &Event) -> Option<pb::RangeRequest> {
+    fn meta_request(
+        &self,
+        (app, kind): (usize, KeyKind),
+        event: &Event,
+    ) -> Option<pb::RangeRequest> {
         if (event.kind, kind) != (EventType::Put, KeyKind::Document) {
             return None;
         }
@@ -381,22 +387,34 @@ impl StoreWatcher {
     }
 }
 
-/// Reads the documents of a scope without their gray rules, and their histories. Also returns the
-/// revision at which they were read.
+/// What [`read_published`] reads.
+#[derive(Clone, Copy)]
+pub(crate) enum Reading {
+    Current,
+    WithHistories,
+}
+
+/// Reads the documents of a scope without their gray rules. Also returns the revision at which they were
+/// read.
 pub(crate) async fn read_published(
     kv: &dyn Kv,
     scope: &Scope,
+    reading: Reading,
 ) -> catena_client::Result<(Vec<Document>, Histories, i64)> {
-    let (stored, histories) = read_scope(kv, scope, &[KeyKind::Document, KeyKind::Meta]).await?;
+    let kinds = [KeyKind::Document, KeyKind::Meta];
+    let (stored, histories) = match reading {
+        Reading::Current => (read_scope(kv, scope, &kinds).await?, Histories::new()),
+        Reading::WithHistories => read_with_histories(kv, scope, &kinds).await?,
+    };
     Ok((stored.documents(scope), histories, stored.position.revision))
 }
 
-/// Reads these kinds of keys at one revision, and then the histories of the documents.
+/// Reads these kinds of keys at one revision.
 async fn read_scope(
     kv: &dyn Kv,
     scope: &Scope,
     kinds: &[KeyKind],
-) -> catena_client::Result<(StoredDocuments, Histories)> {
+) -> catena_client::Result<StoredDocuments> {
     let mut prefixes = Vec::new();
     for (app, (_, name)) in scope.apps.iter().enumerate() {
         prefixes.extend(kinds.iter().map(|&kind| (app, kind, name.prefix(kind))));
@@ -428,7 +446,16 @@ async fn read_scope(
             }
         }
     }
+    Ok(stored)
+}
 
+/// Like [`read_scope`], and then reads the histories of the documents.
+async fn read_with_histories(
+    kv: &dyn Kv,
+    scope: &Scope,
+    kinds: &[KeyKind],
+) -> catena_client::Result<(StoredDocuments, Histories)> {
+    let stored = read_scope(kv, scope, kinds).await?;
     let mut histories = Histories::new();
     let mut readers = stored.history_readers(scope);
     while !readers.is_empty() {

@@ -38,6 +38,14 @@ impl Scope {
             identity: Identity::default(),
         })
     }
+
+    pub(crate) fn contains(&self, application: &AppName) -> bool {
+        self.apps.iter().any(|(_, own)| own == application)
+    }
+
+    pub(crate) fn has_profile(&self) -> bool {
+        self.apps.iter().any(|(layer, _)| *layer == Layer::Profile)
+    }
 }
 
 /// A document in the store.

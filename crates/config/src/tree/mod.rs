@@ -15,4 +15,4 @@ pub use diff::Difference;
 pub(crate) use diff::differences;
 pub(crate) use merge::{is_merged, merge};
 pub(crate) use path::{ancestors, join, kind, lookup};
-pub(crate) use placeholders::{UNKNOWN, resolve, resolve_known};
+pub(crate) use placeholders::{UNKNOWN, resolve, resolve_known, unresolved_keys};

@@ -14,6 +14,8 @@
 //! A small document can refer to itself in a way that expands to terabytes. Therefore the size of
 //! the result and the depth of nesting are limited.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value};
 
 use crate::{Error, Result, tree};
@@ -34,23 +36,19 @@ pub(crate) const UNKNOWN: &str = "\u{fdd0}";
 
 /// The tree with all placeholders resolved.
 pub(crate) fn resolve(tree: &Value) -> Result<Value> {
-    resolve_or(tree, None)
+    Resolver::new(tree, None).resolve_value("", tree)
 }
 
 /// As [`resolve`], but a key that does not exist has a value that begins with [`UNKNOWN`].
 pub(crate) fn resolve_known(tree: &Value) -> Result<Value> {
-    resolve_or(tree, Some(UNKNOWN))
+    Resolver::new(tree, Some(UNKNOWN)).resolve_value("", tree)
 }
 
-fn resolve_or(tree: &Value, missing: Option<&'static str>) -> Result<Value> {
-    let mut resolver = Resolver {
-        tree,
-        missing,
-        chain: Vec::new(),
-        depth: 0,
-        bytes: 0,
-    };
-    resolver.resolve_value("", tree)
+/// The keys that placeholders need and the tree lacks, each with the path of one such placeholder.
+pub(crate) fn unresolved_keys(tree: &Value) -> BTreeMap<String, String> {
+    let mut resolver = Resolver::new(tree, Some(UNKNOWN));
+    let _reported_elsewhere = resolver.resolve_value("", tree);
+    resolver.unresolved
 }
 
 struct Resolver<'a> {
@@ -62,6 +60,8 @@ struct Resolver<'a> {
     chain: Vec<String>,
     depth: usize,
     bytes: usize,
+    /// See [`unresolved_keys`].
+    unresolved: BTreeMap<String, String>,
 }
 
 /// A part of a string.
@@ -73,7 +73,18 @@ enum Part<'a> {
     },
 }
 
-impl Resolver<'_> {
+impl<'a> Resolver<'a> {
+    fn new(tree: &'a Value, missing: Option<&'static str>) -> Self {
+        Self {
+            tree,
+            missing,
+            chain: Vec::new(),
+            depth: 0,
+            bytes: 0,
+            unresolved: BTreeMap::new(),
+        }
+    }
+
     fn resolve_value(&mut self, path: &str, value: &Value) -> Result<Value> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
@@ -173,7 +184,10 @@ impl Resolver<'_> {
                 Ok(value)
             }
             // The key tells the unknown values of a document apart.
-            (None, Some(UNKNOWN)) => Ok(Value::String(format!("{UNKNOWN}{key}"))),
+            (None, Some(UNKNOWN)) => {
+                self.unresolved.insert(key.to_owned(), path.to_owned());
+                Ok(Value::String(format!("{UNKNOWN}{key}")))
+            }
             (None, Some(default)) => self.resolve_value(path, &Value::String(default.to_owned())),
             (None, None) => Err(Error::Unresolved {
                 path: path.to_owned(),

@@ -1,6 +1,7 @@
 //! Subcommands for documents and their versions.
 
 use std::{
+    collections::BTreeMap,
     io::{self, Read},
     path::{Path, PathBuf},
     pin::pin,
@@ -37,11 +38,11 @@ pub(super) fn with_line(error: Error, name: &DocumentName, change: &Change) -> a
 /// Subcommands of `catena ctl config`.
 #[derive(clap::Subcommand, Clone, Debug)]
 pub(crate) enum Command {
-    /// List the documents of an application
+    /// List the applications, or the documents of one
     Ls {
         /// The application; `_shared` for documents of all applications, or a name such
         /// as `order@prod` for documents of the profile (environment) `prod`
-        app: String,
+        app: Option<String>,
     },
     /// Print a document, or an old version of it
     Get {
@@ -55,7 +56,7 @@ pub(crate) enum Command {
     ///
     /// Running services that follow the document apply it at once, without a restart. A document
     /// is refused if it cannot be parsed, does not match its schema, or is not valid for a built-in
-    /// service. After the publication, the command waits up to 3 seconds for the running instances,
+    /// service. An unchanged document gets no new version. After the publication, the command waits up to 3 seconds for the running instances,
     /// and fails if one of them rejects the document.
     Put {
         #[command(flatten)]
@@ -175,7 +176,7 @@ pub(crate) struct ForceArg {
 
 impl ForceArg {
     /// The centre to publish with.
-    pub(super) fn center(&self, center: &ConfigCenter) -> ConfigCenter {
+    pub(crate) fn center(&self, center: &ConfigCenter) -> ConfigCenter {
         match self.force {
             true => center.clone().without_parsers(),
             false => center.clone(),
@@ -184,7 +185,7 @@ impl ForceArg {
 }
 
 impl AuthorArg {
-    pub(super) fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         let author = self.author.or_else(|| std::env::var("USER").ok());
         author.unwrap_or_default()
     }
@@ -232,7 +233,10 @@ pub(crate) async fn run(
     modules: &[&'static dyn Module],
 ) -> Result<()> {
     match command {
-        Command::Ls { app } => list(center, &application(center, namespace, &app).await?).await,
+        Command::Ls { app: None } => list_applications(center, namespace).await,
+        Command::Ls { app: Some(app) } => {
+            list(center, &application(center, namespace, &app).await?).await
+        }
         Command::Get { name, version } => {
             let name = name.document(center, namespace).await?;
             get(center, &name, version).await?;
@@ -263,12 +267,13 @@ pub(crate) async fn run(
                 Some(0) => ExpectedVersion::Absent,
                 Some(version) => ExpectedVersion::Version(version),
             };
+            let before = current_version(center, &name).await;
             let published = force
                 .center(center)
                 .publish(&name, change.clone(), expect)
                 .await;
             let meta = published.map_err(|error| with_line(error, &name, &change))?;
-            verdict::report(center, &name, &meta).await
+            verdict::report(center, &name, &meta, before).await
         }
         Command::Rm {
             name,
@@ -299,11 +304,12 @@ pub(crate) async fn run(
         } => {
             let name = name.document(center, namespace).await?;
             let author = author.name();
+            let before = current_version(center, &name).await;
             let rolled_back = force
                 .center(center)
                 .rollback(&name, to, &author, ExpectedVersion::Any)
                 .await?;
-            verdict::report(center, &name, &rolled_back).await
+            verdict::report(center, &name, &rolled_back, before).await
         }
         Command::Watch { app, doc } => {
             watch(center, &application(center, namespace, &app).await?, doc).await
@@ -318,6 +324,25 @@ pub(crate) async fn run(
         // `ctl` has handled these commands already, since they need no store.
         Command::Secret(command) => seal::run(namespace, command, modules),
     }
+}
+
+async fn current_version(center: &ConfigCenter, name: &DocumentName) -> Option<u64> {
+    Some(center.get(name).await.ok()?.revision.meta.version)
+}
+
+async fn list_applications(center: &ConfigCenter, namespace: &str) -> Result<()> {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for name in center.document_names(namespace).await? {
+        *counts.entry(name.app().app().to_owned()).or_default() += 1;
+    }
+    let mut rows = vec![["APPLICATION", "DOCUMENTS"].map(str::to_owned)];
+    rows.extend(
+        counts
+            .into_iter()
+            .map(|(app, count)| [app, count.to_string()]),
+    );
+    crate::print(table(&rows).trim_end());
+    Ok(())
 }
 
 async fn list(center: &ConfigCenter, app: &AppName) -> Result<()> {
@@ -374,7 +399,7 @@ pub(super) fn read_document(file: &Path) -> Result<String> {
 }
 
 /// Reads a file or standard input, up to `bytes_max` bytes.
-pub(super) fn read_input(file: &Path, bytes_max: usize) -> Result<Vec<u8>> {
+pub(crate) fn read_input(file: &Path, bytes_max: usize) -> Result<Vec<u8>> {
     let limit = bytes_max as u64 + 1;
     let mut content = Vec::new();
     let read = match file.as_os_str() == "-" {
@@ -406,7 +431,11 @@ async fn history(center: &ConfigCenter, name: &DocumentName) -> Result<()> {
     for entry in center.history_entries(name).await? {
         for deletion in &entry.deletions {
             let time = timestamp(Duration::from_millis(deletion.at_ms));
-            rows.push(row(["-", "-", &time, &deletion.shown_author(), "deleted"]));
+            let why = match deletion.comment.as_str() {
+                "" => "deleted".to_owned(),
+                comment => format!("deleted by {comment}"),
+            };
+            rows.push(row(["-", "-", &time, &deletion.shown_author(), &why]));
         }
 
         let meta = &entry.meta;

@@ -147,7 +147,7 @@ pub(super) async fn run(center: &ConfigCenter, namespace: &str, command: Command
                 .promote(&name, &rule, &author.name(), ExpectedVersion::Any)
                 .await;
             let meta = promoted.with_context(|| unchanged_rule(&rule))?;
-            verdict::report(center, &name, &meta).await?;
+            verdict::report(center, &name, &meta, None).await?;
         }
         Command::Abort { name, rule } => {
             let name = name.document(center, namespace).await?;

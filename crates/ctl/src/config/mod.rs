@@ -4,9 +4,11 @@
 mod archive;
 mod document;
 mod gray;
+mod publisher;
 mod schema;
 mod seal;
-mod verdict;
+pub(crate) mod verdict;
 
-pub(crate) use document::{Command, run};
+pub(crate) use document::{AuthorArg, Command, ForceArg, read_input, run};
+pub(crate) use publisher::Publisher;
 pub(crate) use seal::run as run_without_store;

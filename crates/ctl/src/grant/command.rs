@@ -8,7 +8,7 @@ use catena_client::{Kv, Remote, request};
 use catena_registry::{Discovery, Layout, Registry, RegistryOptions, ServiceName};
 
 use super::{
-    rights::{AUTH_APPLICATION, GATEWAY, Rights, Service},
+    rights::{AUTH_APPLICATION, GATEWAY, Rights, Service, rights_to_apply},
     users::Users,
 };
 use crate::auth::read_secret;
@@ -45,6 +45,12 @@ pub(crate) struct Command {
     /// Let a gateway register instances of any service, for clients of Nacos
     #[arg(long)]
     nacos: bool,
+    /// Grant only what `catena apply` needs, for CI; SERVICE is then any name, such as ci
+    #[arg(long, conflicts_with_all = ["layouts", "discover", "auth_documents", "gateway", "nacos"])]
+    apply: bool,
+    /// With --apply, let it change only these applications, separated by commas
+    #[arg(long, value_name = "APPS", requires = "apply")]
+    only: Vec<String>,
     /// Whether the role keeps the rights that it has beyond these.
     #[arg(skip)]
     only_adds: bool,
@@ -82,6 +88,36 @@ impl Command {
         })
     }
 
+    /// Creates the user and the role. Returns the name of the user.
+    async fn grant(
+        &self,
+        users: &Users<'_>,
+        namespace: &str,
+        mut rights: Rights,
+    ) -> Result<String> {
+        // Names of services and namespaces have no `~`, and a URL needs no escape for it.
+        let role = format!("{}~{namespace}", self.service);
+        let user = self.to.as_deref().unwrap_or(&role);
+
+        let roles = users.roles_of(user).await?;
+        if roles.is_some() {
+            crate::print(&format!("user {user}: exists, and keeps its password"));
+        } else {
+            let password = (!self.no_password).then(|| read_secret("password", PASSWORD_BYTES_MAX));
+            users.add_user(user, password.transpose()?).await?;
+            crate::print(&format!("user {user}: created"));
+        }
+        if self.only_adds {
+            rights.extend(users.rights_of(&role).await?.unwrap_or_default());
+        }
+        set_rights(users, &role, &rights).await?;
+        if !roles.unwrap_or_default().contains(&role) {
+            users.grant_role(user, &role).await?;
+            crate::print(&format!("role {role}: granted to user {user}"));
+        }
+        Ok(user.to_owned())
+    }
+
     fn layouts(&self, namespace: &str, modules: &[&'static dyn Module]) -> Result<Vec<Layout>> {
         let mut modules = modules.iter();
         // As in `catena run`: the layouts of other frameworks have no namespaces.
@@ -116,10 +152,32 @@ pub(crate) async fn run(
     command: Command,
     modules: &[&'static dyn Module],
 ) -> Result<()> {
+    let users = Users(store);
+    if command.apply {
+        ServiceName::new(&command.service)?;
+        let rights = rights_to_apply(namespace, &command.only)?;
+        command.grant(&users, namespace, rights).await?;
+    } else {
+        grant_to_service(store, namespace, &command, modules).await?;
+    }
+
+    if users.is_authentication_disabled().await {
+        crate::print_to_stderr(
+            "warning: the store does not check rights until you run `catena etcdctl auth enable`",
+        );
+    }
+    Ok(())
+}
+
+async fn grant_to_service(
+    store: &Remote,
+    namespace: &str,
+    command: &Command,
+    modules: &[&'static dyn Module],
+) -> Result<()> {
     let mut service = command.service(namespace, modules)?;
     let unused = catena_app::module::Offer::unused(store, namespace, modules).await;
     service.reuses_built_in_name = unused.contains(&command.service.as_str());
-    let mut rights = service.rights();
     let built_in = modules
         .iter()
         .find(|it| it.name() == command.service && !service.reuses_built_in_name);
@@ -131,27 +189,10 @@ pub(crate) async fn run(
             "warning: for the built-in service, grant {name} instead"
         ));
     }
-    // Names of services and namespaces have no `~`, and a URL needs no escape for it.
-    let role = format!("{}~{namespace}", command.service);
-    let user = command.to.as_deref().unwrap_or(&role);
-    let users = Users(store);
 
-    let roles = users.roles_of(user).await?;
-    if roles.is_some() {
-        crate::print(&format!("user {user}: exists, and keeps its password"));
-    } else {
-        let password = (!command.no_password).then(|| read_secret("password", PASSWORD_BYTES_MAX));
-        users.add_user(user, password.transpose()?).await?;
-        crate::print(&format!("user {user}: created"));
-    }
-    if command.only_adds {
-        rights.extend(users.rights_of(&role).await?.unwrap_or_default());
-    }
-    set_rights(&users, &role, &rights).await?;
-    if !roles.unwrap_or_default().contains(&role) {
-        users.grant_role(user, &role).await?;
-        crate::print(&format!("role {role}: granted to user {user}"));
-    }
+    let user = command
+        .grant(&Users(store), namespace, service.rights())
+        .await?;
     if service.is_built_in("collector") && namespace == "default" {
         expect_discovered(store, &service).await?;
     }
@@ -160,11 +201,6 @@ pub(crate) async fn run(
             "warning: {user} can sign tokens, because a version of the documents of {AUTH_APPLICATION} has an unsealed \
              private key: replace that key, and publish only the output of `catena ctl auth public`"
         ));
-    }
-    if users.is_authentication_disabled().await {
-        crate::print_to_stderr(
-            "warning: the store does not check rights until you run `catena etcdctl auth enable`",
-        );
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use catena_api::etcd::authpb::permission::Type as Access;
 use catena_app::module::{
@@ -9,7 +10,7 @@ use catena_app::module::{
     global_store::{Writer, problems_prefix},
 };
 use catena_client::request::prefix_end;
-use catena_config::SHARED;
+use catena_config::{AppName, SHARED, center::folder::records_prefix};
 use catena_regions::REGION;
 use catena_registry::{Layout, ServiceName};
 use catena_scaler::SCALER;
@@ -61,6 +62,60 @@ impl fmt::Display for KeyRange {
             write!(f, "[{key}, {end})")
         }
     }
+}
+
+/// What `catena apply` needs for some applications, or for all if `only` is empty. Each text in `only` is a list.
+pub(super) fn rights_to_apply(namespace: &str, only: &[String]) -> Result<Rights> {
+    let key = |root: &str, rest: &str| format!("/{root}/v1/{namespace}/{rest}");
+    let applications: Vec<_> = only
+        .iter()
+        .flat_map(|list| catena_text::list(list))
+        .collect();
+    ensure!(
+        applications.is_empty() == only.is_empty(),
+        "--only needs the name of an application"
+    );
+
+    // The checks read the services and the settings of the gateways, and the command waits for the instances.
+    let mut read = vec![
+        key("config-listener", ""),
+        key("registry", ""),
+        key("registry-override", ""),
+        key("registry-service", ""),
+        "/microservices/".to_owned(),
+        "/services/".to_owned(),
+        key(Offer::KEY_ROOT, ""),
+        key(catena_regions::KEY_ROOT, "status"),
+    ];
+    // Routes and access rules are checked together, and `_shared` can have both.
+    let mut checked = vec![SHARED];
+    if applications
+        .iter()
+        .any(|name| [GATEWAY, AUTH_APPLICATION, SHARED].contains(name))
+    {
+        checked.extend([GATEWAY, AUTH_APPLICATION]);
+    }
+
+    let mut written = vec![records_prefix(namespace)];
+    for root in DOCUMENT_ROOTS.into_iter().chain(["config-schema"]) {
+        if applications.is_empty() {
+            written.push(key(root, ""));
+            continue;
+        }
+        for application in &applications {
+            AppName::new(namespace, application)?;
+            written.push(key(root, &format!("{application}/")));
+        }
+        read.extend(checked.iter().map(|name| key(root, &format!("{name}/"))));
+    }
+
+    let read = read
+        .into_iter()
+        .map(|prefix| (KeyRange::prefix(prefix), Access::Read));
+    let written = written
+        .into_iter()
+        .map(|prefix| (KeyRange::prefix(prefix), Access::Readwrite));
+    Ok(read.chain(written).collect())
 }
 
 /// What a service does in the store.

@@ -1,6 +1,9 @@
 //! Documents in an application that nobody follows, or that the service of their settings does not.
 
-use catena_config::{AppName, Error, SHARED};
+use catena_config::{
+    AppName, Error, SHARED,
+    center::review::{DraftDocument, Refusal},
+};
 use futures_util::future::join;
 use serde_json::Value;
 
@@ -24,23 +27,66 @@ pub fn main_name(modules: &[&dyn Module], application: &str) -> Option<&'static 
 }
 
 /// Refuses a new document under the other name of an application. It comes from a client that does
-/// not translate that name.
-pub(super) async fn refusal(lookup: &Lookup<'_>) -> Option<(String, String)> {
-    let (center, name) = (lookup.draft.center, lookup.draft.name);
-    let main = main_name(lookup.modules, name.app().app())?;
-    let is_new = matches!(center.get(name).await, Err(Error::Absent { .. }));
-    is_new.then(|| {
-        (
-            String::new(),
-            format!("publish it in the application {main}"),
-        )
-    })
+/// not translate that name. An apply must have no misplaced settings at all, because the rest of it would
+/// take effect without them.
+pub(super) async fn refusal(lookup: &Lookup<'_>, document: &DraftDocument<'_>) -> Option<Refusal> {
+    if let Some(main) = main_name(lookup.modules, document.name.app().app()) {
+        let stored = lookup.draft.center.get(document.name).await;
+        let is_new = matches!(stored, Err(Error::Absent { .. }));
+        return is_new
+            .then(|| document.refuse("", format!("publish it in the application {main}")));
+    }
+
+    lookup.draft.apply?;
+    let table = misplaced_tables(lookup, document).pop()?;
+    let application = document.name.app().app();
+    let message = format!("has no effect in {application}: move it into the directory {table}");
+    Some(document.refuse(table, message))
 }
 
-pub(super) async fn warnings(lookup: &Lookup<'_>) -> Vec<String> {
-    let (draft, modules) = (lookup.draft, lookup.modules);
-    let application = draft.name.app().app();
-    if let Some(main) = main_name(modules, application) {
+/// The tables in a document whose service does not read the documents of that application.
+fn misplaced_tables(lookup: &Lookup<'_>, document: &DraftDocument<'_>) -> Vec<&'static str> {
+    let application = document.name.app().app();
+    let mut tables = Vec::new();
+    if has_any(&document.tree[AUTH.0], &AUTH.1) && !reads(AUTH.0, application) {
+        tables.push(AUTH.0);
+    }
+
+    for module in used_modules(lookup).filter(|module| has_documents(*module)) {
+        let name = module.name();
+        let is_its_profile = application.split_once('@').is_some_and(|it| it.0 == name);
+        if has_any(&document.tree[name], module.tables()) && !reads(name, application)
+            || is_its_profile && has_settings(module, &document.tree)
+        {
+            tables.push(name);
+        }
+    }
+    tables
+}
+
+fn used_modules(lookup: &Lookup<'_>) -> impl Iterator<Item = &'static dyn Module> {
+    let modules = lookup.modules.iter().copied();
+    modules.filter(|module| !lookup.draft.unused.contains(&module.name()))
+}
+
+/// Whether a service reads the documents of an application.
+fn reads(service: &str, application: &str) -> bool {
+    application == service || application == SHARED
+}
+
+fn has_any(table: &Value, keys: &[&str]) -> bool {
+    keys.iter().any(|key| !table[key].is_null())
+}
+
+fn has_settings(module: &dyn Module, tree: &Value) -> bool {
+    let mut settings: Vec<_> = keys(module).iter().map(|key| key.name).collect();
+    settings.extend(module.tables());
+    has_any(&tree[module.name()], &settings)
+}
+
+pub(super) async fn warnings(lookup: &Lookup<'_>, document: &DraftDocument<'_>) -> Vec<String> {
+    let application = document.name.app().app();
+    if let Some(main) = main_name(lookup.modules, application) {
         return vec![format!(
             "the document has no effect under the name {application}: \
              publish it in the application {main}, and delete it here"
@@ -51,45 +97,31 @@ pub(super) async fn warnings(lookup: &Lookup<'_>) -> Vec<String> {
         return vec![advice.to_owned()];
     }
 
-    let mut warnings = Vec::new();
-    let has_any = |table: &Value, keys: &[&str]| keys.iter().any(|key| !table[key].is_null());
-    let is_read = |table: &str| application == table || application == SHARED;
     let elsewhere = |table: &str| {
         format!("{table}: has no effect in {application}: publish it in the application {table}")
     };
-    if has_any(&draft.tree[AUTH.0], &AUTH.1) && !is_read(AUTH.0) {
-        warnings.push(elsewhere(AUTH.0));
-    } else if has_any(&draft.tree[AUTH.0], &AUTH.1) {
+    let misplaced = misplaced_tables(lookup, document).into_iter();
+    let mut warnings: Vec<_> = misplaced.map(elsewhere).collect();
+    if has_any(&document.tree[AUTH.0], &AUTH.1) && reads(AUTH.0, application) {
         warnings.extend(gateways_without_auth_documents(lookup).await);
     }
 
-    for module in modules
-        .iter()
-        .copied()
-        .filter(|module| !draft.unused.contains(&module.name()))
-    {
+    for module in used_modules(lookup) {
         let (name, own) = (module.name(), module.registered_name());
-        let mut settings = Vec::from_iter(keys(module).iter().map(|key| key.name));
-        settings.extend(module.tables());
-
-        let is_its_profile = application.split_once('@').is_some_and(|it| it.0 == name);
-        let has_settings = has_any(&draft.tree[name], &settings);
         if !has_documents(module) {
-            if (application == own && own != name) || (has_settings && is_read(name)) {
+            let has_settings = has_settings(module, &document.tree) && reads(name, application);
+            if (application == own && own != name) || has_settings {
                 warnings.push(format!(
                     "the built-in service {name} reads no documents: use its flags, variables or settings file"
                 ));
             }
-        } else if has_any(&draft.tree[name], module.tables()) && !is_read(name)
-            || has_settings && is_its_profile
-        {
-            warnings.push(elsewhere(name));
         } else if application == name && !module.is_local() {
-            warnings.extend(unread_keys(name, &draft.tree));
+            warnings.extend(unread_keys(name, &document.tree));
         }
     }
 
-    if warnings.is_empty() && draft.effects.is_empty() {
+    let has_parser = lookup.draft.effects_of(document.name).next().is_some();
+    if warnings.is_empty() && !has_parser {
         warnings.extend(similar_application(lookup, application).await);
     }
     warnings.extend(similar_namespace(lookup).await);

@@ -1,14 +1,19 @@
 //! [`Lookup`]: finds the names that a document may refer to.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use catena_client::{pb::RangeRequest, request};
 use catena_config::center::review::Draft;
 use catena_registry::{Registry, RegistryOptions};
 use catena_util::task::join_all;
 use futures_util::future::join;
+use parking_lot::Mutex;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::{sync::OnceCell, time::timeout};
 
 use crate::{
     App,
@@ -38,12 +43,31 @@ pub struct Lookup<'a> {
     pub modules: &'a [&'static dyn Module],
     pub(super) app: Option<&'a App>,
     pub(super) draft: &'a Draft<'a>,
+    // The documents of an apply share each answer.
+    known: Mutex<BTreeMap<String, (Arc<KnownNames>, bool)>>,
+    listed: Mutex<BTreeMap<String, Option<BTreeSet<String>>>>,
+    registered: OnceCell<Option<Vec<String>>>,
 }
 
-impl Lookup<'_> {
-    /// The namespace of the document.
+impl<'a> Lookup<'a> {
+    pub(super) fn new(
+        modules: &'a [&'static dyn Module],
+        app: Option<&'a App>,
+        draft: &'a Draft<'a>,
+    ) -> Self {
+        Self {
+            modules,
+            app,
+            draft,
+            known: Mutex::default(),
+            listed: Mutex::default(),
+            registered: OnceCell::new(),
+        }
+    }
+
+    /// The namespace of the documents.
     pub fn namespace(&self) -> &str {
-        self.draft.name.app().ns()
+        self.draft.namespace
     }
 
     /// This process, if it can call the services of that namespace.
@@ -51,7 +75,7 @@ impl Lookup<'_> {
         self.app.filter(|app| app.namespace() == self.namespace())
     }
 
-    /// The table of a built-in service, as it is with the document.
+    /// The table of a built-in service, as it is with the documents.
     pub async fn table(&self, name: &str) -> Value {
         let mut effects = self.draft.effects.iter();
         let merged = match effects.find(|effect| effect.application == name) {
@@ -71,10 +95,19 @@ impl Lookup<'_> {
 
     /// The names in the keys `{prefix}{name}/…`, if they can be read.
     pub async fn names_below(&self, prefix: String) -> Option<BTreeSet<String>> {
+        if let Some(names) = self.listed.lock().get(&prefix) {
+            return names.clone();
+        }
+        let names = self.read_names(&prefix).await;
+        self.listed.lock().insert(prefix, names.clone());
+        names
+    }
+
+    async fn read_names(&self, prefix: &str) -> Option<BTreeSet<String>> {
         let read = RangeRequest {
             keys_only: true,
             limit: KEYS_MAX,
-            ..request::get_prefix(prefix.clone())
+            ..request::get_prefix(prefix.to_owned())
         };
         let kv = self.app?.kv();
         let found = timeout(TIMEOUT, kv.range(read)).await.ok()?.ok()?.kvs;
@@ -86,9 +119,24 @@ impl Lookup<'_> {
         Some(names.collect())
     }
 
-    /// The names that built-in services, the registry, the gateway and an application know. Also
-    /// returns whether the registry has answered.
-    pub(super) async fn known(&self, application: &str) -> (KnownNames, bool) {
+    /// The names that built-in services, the registry, the gateway and an application know, and those
+    /// that an apply declares. Also returns whether the registry has answered.
+    pub(super) async fn known(&self, application: &str) -> (Arc<KnownNames>, bool) {
+        if let Some(known) = self.known.lock().get(application) {
+            return known.clone();
+        }
+        let (mut names, has_registry) = self.ask_for_names(application).await;
+        if let Some(apply) = self.draft.apply {
+            names.services.extend(apply.services.iter().cloned());
+        }
+        let known = (Arc::new(names), has_registry);
+        self.known
+            .lock()
+            .insert(application.to_owned(), known.clone());
+        known
+    }
+
+    async fn ask_for_names(&self, application: &str) -> (KnownNames, bool) {
         let is_asked = |it: &&&dyn Module| it.name() == application || it.is_entry_point();
         let asked = self.modules.iter().filter(is_asked);
         let asked = Vec::from_iter(asked.map(|it| timeout(TIMEOUT, it.known_names(self))));
@@ -114,6 +162,13 @@ impl Lookup<'_> {
 
     /// The services in the registry, if it answers.
     pub(super) async fn registered(&self) -> Option<Vec<String>> {
+        self.registered
+            .get_or_init(|| self.read_registry())
+            .await
+            .clone()
+    }
+
+    async fn read_registry(&self) -> Option<Vec<String>> {
         let options = RegistryOptions {
             namespace: self.namespace().to_owned(),
             ..RegistryOptions::default()

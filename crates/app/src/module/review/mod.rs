@@ -8,7 +8,7 @@
 //! | is an empty or wrong file in place of settings | refused | `reviewer.rs` |
 //! | has a value that another document replaces | published with a warning | `overrides.rs` |
 //! | names an unknown service or route | published with a warning | `names.rs` |
-//! | has settings that no service reads in this application | published with a warning | `application.rs` |
+//! | has settings that no service reads in this application | published with a warning; refused in an apply | `application.rs` |
 //! | has a value whose unit is probably wrong | published with a warning | `units.rs` |
 
 mod application;

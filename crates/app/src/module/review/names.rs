@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use catena_config::center::review::Effect;
+use catena_config::center::review::{DraftDocument, Effect};
 use catena_middleware::path::{HostPatterns, PathPattern, Segment};
 use catena_registry::ServiceName;
 use serde_json::Value;
@@ -92,7 +92,7 @@ pub(super) async fn refusal(
     effect: &Effect,
     names: Names,
 ) -> Option<(String, String)> {
-    let (table, mut known) = (&*effect.application, None);
+    let table = &*effect.application;
     for place in names.services {
         let before = services(&effect.before, table, &[place]);
         let after = services(&effect.after, table, &[place]);
@@ -105,11 +105,7 @@ pub(super) async fn refusal(
             continue;
         }
 
-        if known.is_none() {
-            known = Some(lookup.known(table).await);
-        }
-
-        let (known, has_registry) = known.as_ref()?;
+        let (known, has_registry) = lookup.known(table).await;
         if !has_registry && !names.is_critical {
             return None;
         }
@@ -158,8 +154,13 @@ async fn replaced_path(
 }
 
 /// The names in the document that match nothing.
-pub(super) async fn warnings(lookup: &Lookup<'_>, effect: &Effect, names: Names) -> Vec<String> {
-    let (tree, table) = (&lookup.draft.tree, &*effect.application);
+pub(super) async fn warnings(
+    lookup: &Lookup<'_>,
+    document: &DraftDocument<'_>,
+    effect: &Effect,
+    names: Names,
+) -> Vec<String> {
+    let (tree, table) = (&document.tree, &*effect.application);
     let mut named = services(tree, table, names.services);
     named.append(&mut services(tree, "upstreams", &["KEY"]));
 
@@ -198,7 +199,7 @@ fn check_route(path: &str, route: &str, known: &KnownNames) -> Option<String> {
     let find = |is_same: fn(&str, &str) -> bool| {
         known.routes.iter().find(|it| overlap(route, it, is_same))
     };
-    if pattern(route).is_none() || find(str::eq).is_some() {
+    if known.routes.contains(route) || pattern(route).is_none() || find(str::eq).is_some() {
         return None;
     }
     let near = find(is_near).map(String::as_str);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use catena_config::center::review::{Draft, Effect, Override};
+use catena_config::center::review::{DraftDocument, Effect, Override};
 
 /// Refuses to drop an entry that is in effect, or to add one that would have no effect. An application
 /// may replace the entries of `_shared`, unless its table `is_critical`.
@@ -32,8 +32,8 @@ pub(super) fn refusal(effect: &Effect, is_critical: bool) -> Option<(String, Str
 }
 
 /// The values that this document loses, and the entries that it takes from others.
-pub(super) fn warnings(draft: &Draft<'_>, effect: &Effect) -> BTreeSet<String> {
-    let own = format!("{}/{}", draft.name.app().app(), draft.name.doc());
+pub(super) fn warnings(document: &DraftDocument<'_>, effect: &Effect) -> BTreeSet<String> {
+    let own = document.name.in_namespace();
     let is_own = |it: &&Override| *it.weaker == own || (*it.stronger == own && it.drops_entry());
     let describe = |it: &Override| {
         let (path, weaker, stronger) = (&it.path, &it.weaker, &it.stronger);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use catena_client::Kv;
 use catena_config::{
-    DocumentName, SHARED,
-    center::review::{Draft, Effect, Reviewer},
+    AppName, SHARED,
+    center::review::{Draft, DraftDocument, Effect, Refusal, Reviewer},
 };
 use futures_util::future::BoxFuture;
 
@@ -51,19 +51,15 @@ impl Review {
     }
 
     fn lookup<'a>(&'a self, draft: &'a Draft<'a>) -> Lookup<'a> {
-        Lookup {
-            modules: &self.modules,
-            app: self.app.as_ref(),
-            draft,
-        }
+        Lookup::new(&self.modules, self.app.as_ref(), draft)
     }
 }
 
 /// Why a document cannot be meant as it is, whatever it changes in a table.
-fn unusable(draft: &Draft<'_>, effect: &Effect) -> Option<String> {
+fn unusable(draft: &Draft<'_>, document: &DraftDocument<'_>, effect: &Effect) -> Option<String> {
     let table = &effect.application;
     let is_new = |key: &&String| effect.before.get(key).is_none() && *key != "log-level";
-    let keys = draft
+    let keys = document
         .tree
         .as_object()
         .filter(|keys| !keys.contains_key(table));
@@ -73,8 +69,10 @@ fn unusable(draft: &Draft<'_>, effect: &Effect) -> Option<String> {
     // Single settings only return to their defaults.
     let mut values = before.as_object().into_iter().flatten();
     let lost = values.find(|(key, it)| (it.is_array() || it.is_object()) && after[key] != **it);
+    // In an apply, another document can be the cause.
+    let lost = lost.filter(|_| effect.had_table(document.name));
     match (lost, other_key) {
-        (Some((lost, _)), _) if draft.is_blank => Some(format!(
+        (Some((lost, _)), _) if document.is_blank => Some(format!(
             "is empty, and would remove {table}.{lost}: if that is intended, delete the document"
         )),
         (Some((lost, _)), Some(key)) => Some(format!(
@@ -94,50 +92,69 @@ impl Reviewer for Review {
         application::main_name(&self.modules, application)
     }
 
-    fn unused<'a>(&'a self, name: &'a DocumentName) -> BoxFuture<'a, Vec<&'static str>> {
-        let application = name.app().app().split('@').next().unwrap_or_default();
+    fn unused<'a>(&'a self, name: &'a AppName) -> BoxFuture<'a, Vec<&'static str>> {
+        let application = name.app().split('@').next().unwrap_or_default();
         let mut readers = self.modules.clone();
         readers
             .retain(|module| module.has_routes() && [module.name(), SHARED].contains(&application));
         Box::pin(async move {
             match readers.is_empty() {
                 true => Vec::new(),
-                false => Offer::unused(&*self.kv, name.app().ns(), &readers).await,
+                false => Offer::unused(&*self.kv, name.ns(), &readers).await,
             }
         })
     }
 
-    fn refusal<'a>(&'a self, draft: &'a Draft<'a>) -> BoxFuture<'a, Option<(String, String)>> {
+    fn refusal<'a>(&'a self, draft: &'a Draft<'a>) -> BoxFuture<'a, Option<Refusal>> {
         Box::pin(async move {
+            for document in &draft.documents {
+                let mut effects = draft.effects_of(document.name);
+                if let Some(reason) = effects.find_map(|effect| unusable(draft, document, effect)) {
+                    return Some(document.refuse("", reason));
+                }
+            }
+
             let lookup = self.lookup(draft);
             for effect in &draft.effects {
                 let names = self.names(effect);
-                if let Some(reason) = unusable(draft, effect) {
-                    return Some((String::new(), reason));
+                if let Some((path, message)) = overrides::refusal(effect, names.is_critical) {
+                    return Some(draft.refuse(&path, message));
                 }
-                if let Some(refusal) = overrides::refusal(effect, names.is_critical) {
-                    return Some(refusal);
+                if let Some((path, message)) = names::refusal(&lookup, effect, names).await {
+                    return Some(draft.refuse(&path, message));
                 }
-                if let Some(refusal) = names::refusal(&lookup, effect, names).await {
+            }
+
+            for document in &draft.documents {
+                if let Some(refusal) = application::refusal(&lookup, document).await {
                     return Some(refusal);
                 }
             }
-            application::refusal(&lookup).await
+            None
         })
     }
 
-    fn warnings<'a>(&'a self, draft: &'a Draft<'a>) -> BoxFuture<'a, Vec<String>> {
+    fn warnings<'a>(&'a self, draft: &'a Draft<'a>) -> BoxFuture<'a, Vec<Vec<String>>> {
         Box::pin(async move {
             let lookup = self.lookup(draft);
-            let mut all = application::warnings(&lookup).await;
-            for effect in &draft.effects {
-                all.extend(overrides::warnings(draft, effect));
-                all.extend(units::warnings(&effect.application, &draft.tree));
-                all.extend(names::warnings(&lookup, effect, self.names(effect)).await);
+            let mut by_document = Vec::new();
+            for document in &draft.documents {
+                let mut all = application::warnings(&lookup, document).await;
+                let effects: Vec<_> = draft.effects_of(document.name).collect();
+                for effect in effects {
+                    all.extend(overrides::warnings(document, effect));
+                    all.extend(units::warnings(&effect.application, &document.tree));
+                    all.extend(
+                        names::warnings(&lookup, document, effect, self.names(effect)).await,
+                    );
+                }
+                let all = all.iter().take(WARNINGS_MAX);
+                by_document.push(
+                    all.map(|text| catena_text::printable(text).to_string())
+                        .collect(),
+                );
             }
-            let all = all.iter().take(WARNINGS_MAX);
-            all.map(|text| catena_text::printable(text).to_string())
-                .collect()
+            by_document
         })
     }
 }

@@ -1,21 +1,33 @@
 //! Reading and setting the schema of a document.
 
+use std::slice;
+
 use bytes::Bytes;
-use catena_client::{
-    pb::TxnRequest,
-    request::{self, Operation},
-};
+use catena_client::request;
 
 use super::Schema;
 use crate::{
     ConfigCenter, DocumentName, Format, Result,
-    center::publish::{ATTEMPTS_MAX, conflict, unchanged},
+    center::{
+        edit::{Edit, Publication, Update},
+        publish::{ATTEMPTS_MAX, conflict},
+    },
     documents::KeyKind,
     error::check_limit,
 };
 
 /// The largest schema.
 pub const SCHEMA_BYTES_MAX: usize = 256 * 1024;
+
+impl Schema {
+    /// Parses a schema that is about to be stored.
+    pub(crate) fn parse_new(bytes: &[u8]) -> Result<Self> {
+        check_limit("bytes in a schema", bytes.len(), SCHEMA_BYTES_MAX)?;
+        // If a keyword occurs twice, `parse` uses only the last one.
+        Format::Json.parse_new("schema", bytes)?;
+        Self::parse(bytes)
+    }
+}
 
 impl ConfigCenter {
     /// The schema of a document, as it was set; `None` if it has none.
@@ -30,31 +42,23 @@ impl ConfigCenter {
     /// Sets the schema of a document, or removes it. The current version and each later version
     /// must satisfy the schema.
     pub async fn set_schema(&self, name: &DocumentName, schema: Option<&[u8]>) -> Result<()> {
-        self.check_writable(name).await?;
-        let key = name.key(KeyKind::Schema);
+        self.check_writable(name.app().ns()).await?;
         let Some(bytes) = schema else {
+            let key = name.key(KeyKind::Schema);
             self.kv.delete_range(request::delete(key)).await?;
             return Ok(());
         };
-        check_limit("bytes in a schema", bytes.len(), SCHEMA_BYTES_MAX)?;
 
-        // If a keyword occurs twice, `Schema::parse` uses only the last one.
-        Format::Json.parse_new("schema", bytes)?;
-        let schema = Schema::parse(bytes)?;
+        let publication = Publication::default();
         for _ in 0..ATTEMPTS_MAX {
-            let (stored, _) = self.read(name).await?;
-            if let Some(content) = &stored.content {
-                let format = stored.meta_or_default(name, &content.value).format;
-                let content = format.parse(name.doc(), &content.value)?;
-                schema.check_document(name.doc(), format, &content)?;
-            }
-
-            let txn = TxnRequest {
-                compare: vec![unchanged(name, KeyKind::Document, &stored.content)],
-                success: vec![request::put(key.clone(), bytes.to_vec()).op()],
-                failure: Vec::new(),
+            let edit = Edit {
+                name: name.clone(),
+                stored: self.read(name).await?.0,
+                content: Update::Keep,
+                schema: Update::Set(Bytes::copy_from_slice(bytes)),
             };
-            if self.kv.txn(txn).await?.succeeded {
+            let prepared = self.prepare(slice::from_ref(&edit), &publication).await?;
+            if self.send(prepared.into_txn_of(&edit)).await? {
                 return Ok(());
             }
         }

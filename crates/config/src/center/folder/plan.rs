@@ -1,0 +1,405 @@
+//! [`Plan`]: the checked changes of an apply, and their transaction.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use catena_client::{
+    pb::{RequestOp, TxnRequest, request_op::Request},
+    request::{self, Operation},
+};
+
+use super::{
+    Apply, ApplyError, Goal,
+    compare::compare,
+    record::{Claims, Earlier, LastApply, Step, claims_of, records_prefix, set_claims},
+    state::State,
+};
+use crate::{
+    ConfigCenter, DocumentName, DocumentVersion, Error,
+    center::{
+        authors,
+        conditions::Conditions,
+        edit::{Edit, Publication, Update, Write},
+    },
+    documents::{KeyKind, check_name, publication_of_apply, sha256},
+};
+
+/// The most conditions, and the most operations, that etcd accepts in a transaction by default. A nested
+/// transaction may have as many operations as the outer one leaves unused.
+const OPERATIONS_MAX: usize = 128;
+
+/// The largest request that etcd accepts by default.
+const REQUEST_BYTES_MAX: usize = 1536 * 1024;
+
+/// An upper bound for what an operation or a condition adds to its keys and its value.
+const OVERHEAD_BYTES: usize = 32;
+
+/// The changes that an apply needs, before they are checked.
+#[derive(Default)]
+pub(super) struct Intent {
+    pub(super) edits: Vec<Edit>,
+    /// The claims of all folders afterwards.
+    pub(super) claims: Claims,
+    pub(super) unchanged: usize,
+    pub(super) notes: Vec<String>,
+}
+
+/// What an apply would do.
+pub struct Plan {
+    /// How the history names the apply, such as `apply 7 of shop`.
+    pub title: String,
+    /// The documents that change.
+    pub changes: Vec<PlannedChange>,
+    /// The number of the folder's documents that stay as they are.
+    pub unchanged: usize,
+    /// What the apply leaves as it is, although the folder differs.
+    pub notes: Vec<String>,
+    /// The parts of the new versions that may not do what was meant.
+    pub warnings: Vec<(DocumentName, String)>,
+    /// The versions that instances must apply; `None` for a deletion. Without changes, these are the versions of
+    /// the last apply, so that a second run fails like the first if an instance rejects one.
+    pub awaited: Vec<(DocumentName, Option<u64>)>,
+    pub(super) publication: String,
+    /// `None` if not even a record changes.
+    pub(super) txn: Option<TxnRequest>,
+    pub(super) state: State,
+}
+
+/// The change of one document.
+pub struct PlannedChange {
+    /// The document.
+    pub name: DocumentName,
+    /// `None` if only the schema changes.
+    pub content: Option<Replacement<DocumentVersion>>,
+    /// `None` if the schema stays.
+    pub schema: Option<Replacement<Bytes>>,
+    /// The author of the replaced version, unless an apply has published it.
+    pub replaced_author: Option<String>,
+}
+
+/// A change of something that can also be absent.
+pub struct Replacement<T> {
+    /// What the store has.
+    pub before: Option<T>,
+    /// What the store will have.
+    pub after: Option<T>,
+}
+
+impl ConfigCenter {
+    /// Compares and checks. Changes nothing.
+    pub async fn plan(&self, apply: &Apply) -> Result<Plan, ApplyError> {
+        check_name("folder", &apply.folder)?;
+        let state = self.read_state(apply).await?;
+        self.plan_from(apply, state, publication_of_apply(rand::random()))
+            .await
+    }
+
+    pub(super) async fn plan_from(
+        &self,
+        apply: &Apply,
+        state: State,
+        publication: String,
+    ) -> Result<Plan, ApplyError> {
+        let folder = &apply.folder;
+        let last_number = state.records.get(folder).map_or(0, |record| record.number);
+        let (intent, title) = match &apply.goal {
+            Goal::Files(files) => (
+                compare(folder, files, &state)?,
+                format!("apply {} of {folder}", last_number + 1),
+            ),
+            Goal::Undo => (
+                self.undo(folder, &state).await?,
+                format!("undo of apply {last_number} of {folder}"),
+            ),
+        };
+        // The checks of a change that cannot fit could take long.
+        if apply.context.has_store {
+            check_operations(intent.edits.len())?;
+        }
+
+        let comment = match apply.comment.as_str() {
+            "" => title.clone(),
+            comment => format!("{title}: {comment}"),
+        };
+        let common = Publication {
+            id: &publication,
+            author: &apply.author,
+            comment: &comment,
+            apply: Some(&apply.context),
+        };
+        let prepared = self.prepare(&intent.edits, &common).await?;
+
+        let pairs = || intent.edits.iter().zip(&prepared.writes);
+        let changes: Vec<_> = pairs()
+            .map(|(edit, write)| PlannedChange::of(edit, write))
+            .collect();
+        let mut groups: Vec<_> = pairs()
+            .map(|(edit, write)| operations_of(edit, write))
+            .collect();
+        let mut conditions = prepared.conditions;
+        for (edit, write) in intent.edits.iter().zip(&prepared.writes) {
+            add_conditions(&mut conditions, edit, write, state.revision);
+        }
+        conditions.add_prefix(records_prefix(&apply.namespace), state.revision);
+        groups.extend(self.record_writes(apply, &state, &intent, &publication)?);
+
+        // Without the store, every document counts as changed, so the size says nothing.
+        let txn = if groups.is_empty() || !apply.context.has_store {
+            None
+        } else {
+            Some(transaction(conditions, groups)?)
+        };
+        Ok(Plan {
+            title,
+            awaited: awaited(folder, &changes, &state),
+            changes,
+            unchanged: intent.unchanged,
+            notes: intent.notes,
+            warnings: prepared.warnings,
+            publication,
+            txn,
+            state,
+        })
+    }
+
+    /// One group of operations for each record that changes.
+    fn record_writes(
+        &self,
+        apply: &Apply,
+        state: &State,
+        intent: &Intent,
+        publication: &str,
+    ) -> Result<Vec<Vec<RequestOp>>, Error> {
+        let mut records = state.records.clone();
+        set_claims(&mut records, &intent.claims);
+        if intent.edits.is_empty() && records == state.records {
+            return Ok(Vec::new());
+        }
+
+        let own = records.entry(apply.folder.clone()).or_default();
+        own.publication = publication.to_owned();
+        own.author = authors::show(self.verified_author.as_ref(), &apply.author);
+        match apply.goal {
+            Goal::Files(_) if intent.edits.is_empty() => {}
+            Goal::Files(_) => {
+                own.number += 1;
+                own.last = Some(last_apply(intent, &claims_of(&state.records)));
+            }
+            Goal::Undo => own.last = None,
+        }
+
+        records.retain(|folder, record| state.records.get(folder) != Some(record));
+        let writes = records.iter().map(|(folder, record)| {
+            let key = records_prefix(&apply.namespace) + folder;
+            // Cannot fail: a record has only strings and numbers.
+            let value = serde_json::to_vec(record).map_err(|_never| Error::Closed)?;
+            Ok(vec![request::put(key, value).op()])
+        });
+        writes.collect()
+    }
+}
+
+impl PlannedChange {
+    fn of(edit: &Edit, write: &Write) -> Self {
+        let Edit { name, stored, .. } = edit;
+        let content = edit.content.result().map(|new| Replacement {
+            before: stored.content.as_ref().map(|current| DocumentVersion {
+                meta: stored.meta_or_default(name, &current.value),
+                content: current.value.clone(),
+            }),
+            after: new
+                .zip(write.entry.as_ref())
+                .map(|(new, entry)| DocumentVersion {
+                    meta: entry.meta.clone(),
+                    content: new.bytes.clone(),
+                }),
+        });
+        let schema = edit.schema.result().map(|new| Replacement {
+            before: stored.schema.as_ref().map(|schema| schema.value.clone()),
+            after: new.cloned(),
+        });
+
+        let is_of_apply = stored
+            .matching_meta()
+            .is_some_and(|meta| meta.apply().is_some());
+        let replaces_other = content.is_some() && stored.content.is_some() && !is_of_apply;
+        Self {
+            name: name.clone(),
+            content,
+            schema,
+            replaced_author: replaces_other.then(|| stored.shown_author()),
+        }
+    }
+}
+
+impl<T> Update<T> {
+    /// The value afterwards, unless it is kept.
+    fn result(&self) -> Option<Option<&T>> {
+        match self {
+            Self::Keep => None,
+            Self::Set(value) => Some(Some(value)),
+            Self::Delete => Some(None),
+        }
+    }
+}
+
+/// The operations of an edit, and those that save what the history would lose.
+fn operations_of(edit: &Edit, write: &Write) -> Vec<RequestOp> {
+    let Edit { name, stored, .. } = edit;
+    let mut operations = write.operations.clone();
+    if let Some(content) = &stored.content
+        && edit.content.result().is_some()
+        && stored.version() == 0
+    {
+        let key = name.replaced_key(KeyKind::Document);
+        operations.push(request::put(key, content.value.clone()).op());
+    }
+    if let Some(schema) = &stored.schema
+        && edit.schema.result().is_some()
+    {
+        let key = name.replaced_key(KeyKind::Schema);
+        operations.push(request::put(key, schema.value.clone()).op());
+    }
+    operations
+}
+
+fn last_apply(intent: &Intent, claims_before: &Claims) -> LastApply {
+    let mut last = LastApply::default();
+    for Edit {
+        name,
+        stored,
+        content,
+        schema,
+    } in &intent.edits
+    {
+        if let Some(new) = content.result() {
+            let before = match (&stored.content, stored.version()) {
+                (None, _) => Earlier::Absent,
+                (Some(_), 0) => Earlier::Saved,
+                (Some(_), version) => Earlier::Version(version),
+            };
+            let after = new.map(|new| sha256(&new.bytes));
+            last.contents
+                .insert(name.in_namespace(), Step { before, after });
+        }
+        if let Some(new) = schema.result() {
+            let before = stored
+                .schema
+                .as_ref()
+                .map_or(Earlier::Absent, |_| Earlier::Saved);
+            let after = new.map(|new| sha256(new));
+            last.schemas
+                .insert(name.in_namespace(), Step { before, after });
+        }
+    }
+
+    let claimed: BTreeSet<_> = claims_before.keys().chain(intent.claims.keys()).collect();
+    for document in claimed {
+        let before = claims_before.get(document);
+        if before != intent.claims.get(document) {
+            last.claims.insert(document.clone(), before.cloned());
+        }
+    }
+    last
+}
+
+fn awaited(
+    folder: &str,
+    changes: &[PlannedChange],
+    state: &State,
+) -> Vec<(DocumentName, Option<u64>)> {
+    if !changes.is_empty() {
+        let versions = changes.iter().filter_map(|change| {
+            let after = change.content.as_ref()?.after.as_ref();
+            Some((change.name.clone(), after.map(|after| after.meta.version)))
+        });
+        return versions.collect();
+    }
+
+    let last = state
+        .records
+        .get(folder)
+        .and_then(|record| record.last.as_ref());
+    let versions = state.names.iter().filter_map(|name| {
+        last?.contents.get(&name.in_namespace())?;
+        Some((
+            name.clone(),
+            Some(state.stored(name).matching_meta()?.version),
+        ))
+    });
+    versions.collect()
+}
+
+/// Requires that what an edit replaces is unchanged. The conditions on prefixes see every write, and are shared
+/// by the edits of an application. One condition on a key sees a deletion.
+fn add_conditions(conditions: &mut Conditions, edit: &Edit, write: &Write, read_at: i64) {
+    let Edit { name, stored, .. } = edit;
+    conditions.add_prefix(name.app().prefix(KeyKind::Document), read_at);
+    conditions.add_prefix(name.app().prefix(KeyKind::Schema), read_at);
+    match (&stored.content, &write.entry) {
+        (Some(content), _) => conditions.add_key(name.key(KeyKind::Document), content.mod_revision),
+        // The history has this version if the document is published and deleted in the meantime.
+        (None, Some(entry)) => conditions.add_key(name.history_key(entry.meta.version), 0),
+        (None, None) => {}
+    }
+}
+
+fn transaction(
+    conditions: Conditions,
+    groups: Vec<Vec<RequestOp>>,
+) -> Result<TxnRequest, ApplyError> {
+    let compare = conditions.into_compares();
+    let compare_bytes = compare
+        .iter()
+        .map(|compare| compare.key.len() + compare.range_end.len());
+    let sizes = groups
+        .iter()
+        .flatten()
+        .map(size_of_operation)
+        .chain(compare_bytes);
+    let bytes: usize = sizes.map(|size| size + OVERHEAD_BYTES).sum();
+    if bytes > REQUEST_BYTES_MAX {
+        return Err(ApplyError::TooLarge(format!(
+            "with the copies for the history, it has {bytes} bytes, and the limit is {REQUEST_BYTES_MAX}"
+        )));
+    }
+
+    let success = if groups.iter().map(Vec::len).sum::<usize>() <= OPERATIONS_MAX {
+        check_operations(compare.len())?;
+        groups.into_iter().flatten().collect()
+    } else {
+        let largest = groups.iter().map(Vec::len).max().unwrap_or_default();
+        check_operations(compare.len().max(groups.len()) + largest)?;
+        groups.into_iter().map(nested).collect()
+    };
+    Ok(TxnRequest {
+        compare,
+        success,
+        failure: Vec::new(),
+    })
+}
+
+fn nested(success: Vec<RequestOp>) -> RequestOp {
+    let txn = TxnRequest {
+        success,
+        ..TxnRequest::default()
+    };
+    txn.op()
+}
+
+fn check_operations(count: usize) -> Result<(), ApplyError> {
+    if count <= OPERATIONS_MAX {
+        return Ok(());
+    }
+    Err(ApplyError::TooLarge(format!(
+        "it needs at least {count} operations, and the limit is {OPERATIONS_MAX}, which is about 100 changed documents"
+    )))
+}
+
+fn size_of_operation(operation: &RequestOp) -> usize {
+    match &operation.request {
+        Some(Request::RequestPut(put)) => put.key.len() + put.value.len(),
+        Some(Request::RequestDeleteRange(delete)) => delete.key.len() + delete.range_end.len(),
+        Some(Request::RequestRange(_) | Request::RequestTxn(_)) | None => 0,
+    }
+}

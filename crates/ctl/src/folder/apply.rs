@@ -1,0 +1,396 @@
+//! `catena apply`.
+
+use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+
+use anyhow::{Result, anyhow};
+use catena_api::errors::PERMISSION_DENIED;
+use catena_app::module::{Module, config_center};
+use catena_client::Kv;
+use catena_config::{
+    ConfigCenter, DocumentName, DocumentVersion, Error, Format,
+    center::{
+        folder::{Apply, ApplyError, EmptyStore, Files, Goal, Plan, PlannedChange, Replacement},
+        review::{ApplyContext, Refusal},
+    },
+};
+use catena_text::printable;
+
+use super::{
+    diff::{self, Version},
+    layout::Layout,
+    manifest::Manifest,
+    wait::wait,
+};
+use crate::{
+    StoreOptions, audit,
+    config::{AuthorArg, ForceArg, Publisher},
+};
+
+/// The exit code of `--diff` if there are changes. 1 is an error, and 2 an invalid command line.
+const HAS_CHANGES: u8 = 3;
+
+const UNCHECKED: &str = "\
+not checked without a store:
+  how the documents fit those of other folders, and the gateways' access rules from a file
+  whether the services exist, and whether another folder owns a document
+  whether the change fits into one transaction
+  sealed values, and what your own programs accept beyond their schemas";
+
+/// Arguments of `catena apply`.
+#[derive(clap::Args, Clone, Debug)]
+pub struct ApplyOptions {
+    /// The folder, with a file folder.yaml and a directory for each application
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Change nothing, and show the settings that differ; exits with 3 if any do
+    #[arg(long)]
+    diff: bool,
+    /// Only check the files, for all of the folder's namespaces; needs no store
+    #[arg(long, conflicts_with_all = ["diff", "undo"])]
+    check: bool,
+    /// Delete the documents that this folder has applied before, and no longer has
+    #[arg(long)]
+    prune: bool,
+    /// Take back the folder's last apply as a whole
+    #[arg(long, conflicts_with_all = ["prune", "only", "take_over"])]
+    undo: bool,
+    /// Why the documents change, such as the commit; for the history and the audit log
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    comment: String,
+    /// Apply only these applications, separated by commas
+    #[arg(long, value_name = "APPS")]
+    only: Vec<String>,
+    /// Make documents of other folders those of this one
+    #[arg(long)]
+    take_over: bool,
+    /// How long to wait for the running instances; 0s does not wait
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = catena_text::duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    author: AuthorArg,
+    #[command(flatten)]
+    force: ForceArg,
+    #[command(flatten)]
+    store: StoreOptions,
+}
+
+/// Runs `catena apply`. `modules` are the built-in services of the program.
+pub async fn apply(options: &ApplyOptions, modules: &[&'static dyn Module]) -> Result<ExitCode> {
+    let namespace = options.store.namespace();
+    let job = if options.undo {
+        let manifest = Manifest::read(&options.directory)?;
+        options.job(&manifest, namespace, Goal::Undo)
+    } else {
+        let layout = Layout::read(&options.directory)?;
+        if !layout.skipped.is_empty() {
+            crate::print_to_stderr(printable(&format!(
+                "skipped: {}",
+                layout.skipped.join(", ")
+            )));
+        }
+        if options.check {
+            check(options, Arc::new(layout), modules).await?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        options.job_of_files(Arc::new(layout), namespace)?
+    };
+
+    let publisher = Publisher::connect(&options.store, modules).await?;
+    let center = options.force.center(&publisher.center);
+    let done = if options.diff {
+        job.show_differences(&center).await
+    } else {
+        job.run(&center, &publisher.store, options.timeout).await
+    };
+    publisher.close().await;
+    done
+}
+
+async fn check(
+    options: &ApplyOptions,
+    layout: Arc<Layout>,
+    modules: &[&'static dyn Module],
+) -> Result<()> {
+    let center = options
+        .force
+        .center(&config_center(Arc::new(EmptyStore), modules, None));
+    let mut namespaces: Vec<_> = layout.namespaces.iter().map(String::as_str).collect();
+    if namespaces.is_empty() {
+        namespaces.push(options.store.namespace());
+    }
+
+    for namespace in namespaces {
+        let mut job = options.job_of_files(layout.clone(), namespace)?;
+        job.apply.context.has_store = false;
+        let plan = job.plan(&center).await;
+        let plan = plan.map_err(|error| error.context(format!("for the namespace {namespace}")))?;
+        let count = documents(plan.changes.len());
+        crate::print(&printable(&format!("{namespace}: no fault in {count}")));
+    }
+    crate::print(UNCHECKED);
+    Ok(())
+}
+
+impl ApplyOptions {
+    fn job_of_files(&self, layout: Arc<Layout>, namespace: &str) -> Result<Job> {
+        let only = self.only.iter().flat_map(|list| catena_text::list(list));
+        let only: BTreeSet<_> = only
+            .map(|name| name.trim_end_matches('/').to_owned())
+            .collect();
+        // An unset variable in a script must not select all applications.
+        anyhow::ensure!(
+            only.is_empty() == self.only.is_empty(),
+            "--only needs the name of an application"
+        );
+
+        let files = Files {
+            documents: layout.load(namespace, &only)?,
+            only,
+            prune: self.prune,
+            take_over: self.take_over,
+        };
+        let mut job = self.job(&layout.manifest, namespace, Goal::Files(files));
+        job.apply.context.services = layout.services();
+        job.layout = Some(layout);
+        Ok(job)
+    }
+
+    fn job(&self, manifest: &Manifest, namespace: &str, goal: Goal) -> Job {
+        let apply = Apply {
+            namespace: namespace.to_owned(),
+            folder: manifest.name.clone(),
+            goal,
+            author: self.author.clone().name(),
+            comment: self.comment.trim().to_owned(),
+            context: ApplyContext {
+                services: BTreeSet::new(),
+                has_store: true,
+            },
+        };
+        Job {
+            apply,
+            layout: None,
+        }
+    }
+}
+
+/// An apply, with the files that its messages name.
+struct Job {
+    apply: Apply,
+    /// `None` for an undo.
+    layout: Option<Arc<Layout>>,
+}
+
+impl Job {
+    /// Compares and checks, and prints the warnings.
+    async fn plan(&self, center: &ConfigCenter) -> Result<Plan> {
+        let plan = center
+            .plan(&self.apply)
+            .await
+            .map_err(|error| self.explain(error))?;
+        for note in &plan.notes {
+            crate::print_to_stderr(printable(&format!("note: {note}")));
+        }
+        for (name, warning) in &plan.warnings {
+            let path = self.path_of(&name.in_namespace());
+            crate::print_to_stderr(printable(&format!("warning: {path}: {warning}")));
+        }
+        Ok(plan)
+    }
+
+    async fn show_differences(&self, center: &ConfigCenter) -> Result<ExitCode> {
+        let plan = self.plan(center).await?;
+        for change in &plan.changes {
+            crate::print(&printable(&heading(change)));
+            for line in setting_lines(change) {
+                crate::print(&printable(&format!("  {line}")));
+            }
+        }
+
+        if plan.changes.is_empty() {
+            self.print_no_change(&plan);
+            return Ok(ExitCode::SUCCESS);
+        }
+        let changed = documents(plan.changes.len());
+        crate::print(&printable(&format!(
+            "{}: {changed} would change",
+            self.apply.namespace
+        )));
+        Ok(ExitCode::from(HAS_CHANGES))
+    }
+
+    async fn run(
+        &self,
+        center: &ConfigCenter,
+        store: &dyn Kv,
+        timeout: Duration,
+    ) -> Result<ExitCode> {
+        let Apply {
+            namespace,
+            folder,
+            comment,
+            ..
+        } = &self.apply;
+        let unchanged = "nothing is changed";
+        let plan = self
+            .plan(center)
+            .await
+            .map_err(|error| error.context(unchanged))?;
+        let plan = match center.commit(&self.apply, plan).await {
+            Ok(plan) => plan,
+            Err(error @ ApplyError::UnknownOutcome(_)) => return Err(error.into()),
+            Err(error) => return Err(self.explain(error).context(unchanged)),
+        };
+
+        if plan.changes.is_empty() {
+            self.print_no_change(&plan);
+        } else {
+            for change in &plan.changes {
+                crate::print(&printable(&heading(change)));
+            }
+            let changed = documents(plan.changes.len());
+            crate::print(&printable(&format!(
+                "{namespace}: {} has changed {changed}",
+                plan.title
+            )));
+
+            let detail = format!("{}: {comment}", plan.title);
+            let target = format!("{namespace}/{folder}");
+            audit::report_done(store, "apply", &target, detail.trim_end_matches(": ")).await;
+        }
+
+        if !timeout.is_zero() {
+            wait(center, &plan.awaited, timeout).await?;
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn print_no_change(&self, plan: &Plan) {
+        let text = format!(
+            "{}: no change in {}",
+            self.apply.namespace,
+            documents(plan.unchanged)
+        );
+        crate::print(&printable(&text));
+    }
+
+    /// The file of a document, or else its name.
+    fn path_of(&self, key: &str) -> String {
+        let layout = self.layout.as_ref();
+        let path = layout.and_then(|layout| layout.path_of(&self.apply.namespace, key));
+        path.unwrap_or(key).to_owned()
+    }
+
+    /// Adds the file and the line to an error.
+    fn explain(&self, error: ApplyError) -> anyhow::Error {
+        let ApplyError::Refused(Refusal { document, error }) = error else {
+            return error.into();
+        };
+        match (document, &error) {
+            (_, Error::Store(cause)) if cause.is(PERMISSION_DENIED) => anyhow!(
+                "{error}: `catena ctl grant NAME --apply` gives a user the rights, for this namespace and all of the \
+                 folder's applications"
+            ),
+            (None, _) | (_, Error::Store(_)) => error.into(),
+            (
+                Some(key),
+                Error::Unreadable {
+                    line,
+                    column,
+                    reason,
+                    ..
+                },
+            ) => match line {
+                0 => anyhow!("{}: {reason}", self.path_of(&key)),
+                _ => anyhow!(
+                    "{} line {line}, column {column}: {reason}",
+                    self.path_of(&key)
+                ),
+            },
+            (Some(key), _) => match self.line_of(&key, &error) {
+                Some(line) => anyhow!("{} line {line}: {error}", self.path_of(&key)),
+                None => anyhow!("{}: {error}", self.path_of(&key)),
+            },
+        }
+    }
+
+    fn line_of(&self, key: &str, error: &Error) -> Option<usize> {
+        let Goal::Files(files) = &self.apply.goal else {
+            return None;
+        };
+        let (application, doc) = key.split_once('/')?;
+        let name = DocumentName::new(&self.apply.namespace, application, doc).ok()?;
+        let document = files.documents.get(&name)?;
+        error.line_in(document.format.or(Format::of_file(doc))?, &document.content)
+    }
+}
+
+/// Such as `~ gateway/shop.yaml: version 4`.
+fn heading(change: &PlannedChange) -> String {
+    let mut parts = Vec::new();
+    let mut sign = '~';
+    if let Some(Replacement { before, after }) = &change.content {
+        parts.push(after.as_ref().map_or("deleted".to_owned(), |after| {
+            format!("version {}", after.meta.version)
+        }));
+        match (before, after) {
+            (None, _) => sign = '+',
+            (_, None) => sign = '-',
+            (Some(_), Some(_)) => {}
+        }
+    }
+    if let Some(Replacement { after, .. }) = &change.schema {
+        parts.push(
+            if after.is_some() {
+                "schema set"
+            } else {
+                "schema deleted"
+            }
+            .to_owned(),
+        );
+    }
+    if let Some(author) = &change.replaced_author {
+        parts.push(format!("last changed outside a folder by {author}"));
+    }
+    format!(
+        "{sign} {}: {}",
+        change.name.in_namespace(),
+        parts.join(", ")
+    )
+}
+
+fn setting_lines(change: &PlannedChange) -> Vec<String> {
+    fn of_document(version: Option<&DocumentVersion>) -> Option<Version<'_>> {
+        version.map(|version| Version {
+            format: version.meta.format,
+            content: &version.content,
+        })
+    }
+    fn of_schema(schema: Option<&[u8]>) -> Option<Version<'_>> {
+        schema.map(|content| Version {
+            format: Format::Json,
+            content,
+        })
+    }
+
+    let mut lines = Vec::new();
+    if let Some(Replacement { before, after }) = &change.content {
+        lines.extend(diff::lines(
+            of_document(before.as_ref()),
+            of_document(after.as_ref()),
+        ));
+    }
+    if let Some(Replacement { before, after }) = &change.schema {
+        lines.push("schema:".to_owned());
+        lines.extend(diff::lines(
+            of_schema(before.as_deref()),
+            of_schema(after.as_deref()),
+        ));
+    }
+    lines
+}
+
+pub(super) fn documents(count: usize) -> String {
+    let ending = if count == 1 { "" } else { "s" };
+    format!("{count} document{ending}")
+}
