@@ -86,10 +86,10 @@ impl LiveFeatures {
     pub(crate) fn apply_with(&self, settings: &LiveFeatureSettings, options: RouteOptions) {
         self.transcoder
             .set_descriptor_sets(&settings.descriptor_sets);
+        let policies = self.policies.apply(&settings.policies);
         self.routing
-            .apply(&settings.routes, &settings.web.sites, options);
+            .apply(&settings.routes, &settings.web.sites, policies, options);
         self.app.set_upstreams(&settings.upstreams);
-        self.policies.apply(&settings.policies);
         self.web.apply(&settings.web);
         self.jobs.enable();
     }

@@ -81,11 +81,15 @@ pub(crate) fn choose_route(
     if RESERVED_PATHS.contains(&request.uri().path()) {
         return Ok(None);
     }
+
+    let routes = routing.current();
+    if let Some(policies) = &routes.policies {
+        request.extensions_mut().insert(policies.clone());
+    }
     if let Some(rules) = routing.find_challenge(request) {
         return Ok(Some(rules));
     }
 
-    let routes = routing.current();
     let mut decision = routing.decide(&routes, sender, request);
     decision.offer_error_pages(request);
 

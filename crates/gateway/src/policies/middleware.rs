@@ -51,6 +51,11 @@ struct Inner {
     _cpu_follower: AbortOnDropHandle<()>,
 }
 
+/// One version of the policies. It is stored with the routes of the same settings, and a request has it as an
+/// extension. So no request gets a new route without its new limit.
+#[derive(Clone)]
+pub(crate) struct PolicyVersion(Arc<Current>);
+
 /// The policies in effect.
 #[derive(Default)]
 struct Current {
@@ -84,9 +89,15 @@ impl Policies {
         }))
     }
 
-    /// Uses these settings from the next request on. Limits whose settings have not changed keep
-    /// their state.
-    pub(crate) fn apply(&self, settings: &PolicySettings) {
+    /// Prepares the policies of these settings; `None` if there are none, and load shedding is off. Limits
+    /// whose settings have not changed keep their state.
+    pub(crate) fn apply(&self, settings: &PolicySettings) -> Option<PolicyVersion> {
+        self.replace(settings);
+        let has_any = !settings.paths.is_empty() || settings.load_shedding;
+        has_any.then(|| PolicyVersion(self.0.current.load_full()))
+    }
+
+    fn replace(&self, settings: &PolicySettings) {
         let mut in_effect = self.0.settings.lock();
         if *in_effect == *settings {
             return;
@@ -115,17 +126,16 @@ impl Policies {
     /// The policies for a request; `None` if there are no policies, and load shedding is off. Fails if
     /// services could read the request in too many ways.
     pub(crate) fn find(&self, request: &Request<Body>) -> Result<Option<RequestPolicies<'_>>> {
-        let current = self.0.current.load();
-        if current.table.is_empty() && !self.0.shedder.is_on() {
+        let Some(PolicyVersion(current)) = request.extensions().get() else {
             return Ok(None);
-        }
+        };
 
         let (own, further) = current.table.of_request(request)?;
         let further = further
             .into_iter()
             .map(|index| current.policies[index].clone());
         Ok(Some(RequestPolicies {
-            own: self.policy_at(&current, own),
+            own: self.policy_at(current, own),
             further: further.collect(),
             shedder: &self.0.shedder,
         }))

@@ -23,6 +23,7 @@ mod table;
 pub(crate) use admission::Admission;
 pub(crate) use limits::{Quota, hold_during};
 pub use middleware::Policies;
+pub(crate) use middleware::PolicyVersion;
 pub(crate) use policy::RATE_LIMITED;
 pub(crate) use settings::LimitBy;
 pub use settings::PolicySettings;

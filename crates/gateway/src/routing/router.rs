@@ -37,7 +37,9 @@ use super::{
     settings::Address,
     start_page::StartPage,
 };
-use crate::{acme_challenge::Challenge, endpoints::Group, web::SiteSettings};
+use crate::{
+    acme_challenge::Challenge, endpoints::Group, policies::PolicyVersion, web::SiteSettings,
+};
 
 /// The configured routes. Clones share them.
 #[derive(Clone)]
@@ -60,6 +62,7 @@ pub struct Routing {
 #[derive(Default)]
 pub(crate) struct Routes {
     decider: Decider,
+    pub(crate) policies: Option<PolicyVersion>,
     request_timeout: Option<Duration>,
     /// In the order of the settings.
     routes: Vec<Arc<Route>>,
@@ -129,6 +132,7 @@ impl Routing {
         &self,
         settings: &RoutingSettings,
         sites: &[SiteSettings],
+        policies: Option<PolicyVersion>,
         options: RouteOptions,
     ) {
         let shared = Arc::new(Shared {
@@ -166,6 +170,7 @@ impl Routing {
 
         self.routes.store(Arc::new(Routes {
             decider: Decider::new(settings, sites, &shared.options.folders),
+            policies,
             request_timeout: shared.options.request_timeout,
             routes,
             upstreams,
