@@ -35,7 +35,7 @@ impl Obstacles {
     pub(crate) fn find(&self, settings: &LiveFeatureSettings) -> Vec<(String, String)> {
         let folders = settings.routes.folder_problems(&self.folders);
         let mut found = Vec::from_iter(
-            folders.map(|(index, problem)| (format!("{NAME}.routes.{index}.folder"), problem)),
+            folders.map(|(place, problem)| (format!("{NAME}.{place}.folder"), problem)),
         );
 
         for (index, site) in settings.web.sites.iter().enumerate() {

@@ -5,7 +5,7 @@ use catena_middleware::{
     path::{HostPatterns, Methods},
 };
 use catena_registry::balance::Selector;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::values::Values;
 use crate::{errors::unavailable, language::t, secrets::hide_value, timeouts::part};
@@ -17,7 +17,8 @@ pub(crate) const GATEWAY: &str = "gateway";
 pub(crate) const ROUTES: &str = "/gateway/routes";
 pub(crate) const POLICIES: &str = "/gateway/policies/paths";
 
-/// The documents that gateways follow, merged. As there, the last valid version replaces an invalid one.
+/// The documents that gateways follow, merged. As there, the last valid version replaces an invalid one, and
+/// the lists have the entries of the groups too.
 pub(crate) async fn settings(values: Values<'_>) -> Result<Value> {
     let store = values.store;
     let text = t(
@@ -25,7 +26,44 @@ pub(crate) async fn settings(values: Values<'_>) -> Result<Value> {
         "无法读取网关的文档",
     );
     let merged = store.documents.merged(store.namespace(), GATEWAY);
-    part(async { merged.await.ok_or_else(|| unavailable(text)) }).await
+    let mut settings = part(async { merged.await.ok_or_else(|| unavailable(text)) }).await?;
+
+    let [routes, policies] = [ROUTES, POLICIES].map(|pointer| {
+        let lists = lists_in(&settings, pointer).into_iter();
+        lists
+            .flat_map(|own| list(&settings, &own))
+            .cloned()
+            .collect::<Value>()
+    });
+    if let Some(table) = settings[GATEWAY].as_object_mut() {
+        let load_shedding = table
+            .get("policies")
+            .and_then(|own| own.get("load-shedding"));
+        let policies = json!({"load-shedding": load_shedding, "paths": policies});
+        table.extend([
+            ("routes".to_owned(), routes),
+            ("policies".to_owned(), policies),
+        ]);
+    }
+    Ok(settings)
+}
+
+/// The JSON pointers to the lists of one kind that a tree has: [`ROUTES`] or [`POLICIES`], and then the same
+/// list of each group.
+pub(crate) fn lists_in(tree: &Value, pointer: &str) -> Vec<String> {
+    let below = pointer.trim_start_matches("/gateway");
+    let groups = tree[GATEWAY]["groups"].as_object().into_iter().flatten();
+    let of_groups =
+        groups.map(|(name, _)| format!("/gateway/groups/{}{below}", pointer_step(name)));
+    let pointers = [pointer.to_owned()].into_iter().chain(of_groups);
+    pointers
+        .filter(|pointer| tree.pointer(pointer).is_some())
+        .collect()
+}
+
+/// A key as a part of a JSON pointer.
+pub(crate) fn pointer_step(key: &str) -> String {
+    key.replace('~', "~0").replace('/', "~1")
 }
 
 /// The entries of the list at a JSON pointer.

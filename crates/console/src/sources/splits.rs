@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     document::Current,
-    routes::{Entry, GATEWAY, ROUTES, Rule, list},
+    routes::{Entry, GATEWAY, ROUTES, Rule, list, lists_in, pointer_step},
     values::Values,
 };
 use crate::language::t;
@@ -33,8 +33,7 @@ pub(crate) struct Split<'a> {
 
 /// The JSON pointer to the split of a service in `upstreams`.
 pub(crate) fn upstreams_pointer(service: &str) -> String {
-    let key = service.replace('~', "~0").replace('/', "~1");
-    format!("/upstreams/{key}/split")
+    format!("/upstreams/{}/split", pointer_step(service))
 }
 
 impl<'a> Split<'a> {
@@ -47,8 +46,11 @@ impl<'a> Split<'a> {
             let mut places = vec![(app, own.clone())];
             if app == SHARED || app.split('@').next() == Some(GATEWAY) {
                 let gateways = if app == SHARED { GATEWAY } else { app };
+                places.push((gateways, format!("/{GATEWAY}{own}")));
                 places.extend(
-                    [format!("/{GATEWAY}{own}"), ROUTES.to_owned()].map(|it| (gateways, it)),
+                    lists_in(&tree, ROUTES)
+                        .into_iter()
+                        .map(|routes| (gateways, routes)),
                 );
             }
 
@@ -56,8 +58,8 @@ impl<'a> Split<'a> {
                 if tree.pointer(&pointer).is_none() || !seen.insert((callers, pointer.clone())) {
                     continue;
                 }
-                match pointer == ROUTES {
-                    true => splits.extend(Self::of_routes(document, &tree, service)),
+                match pointer.ends_with("/routes") {
+                    true => splits.extend(Self::of_routes(document, &tree, &pointer, service)),
                     false => splits.push(Self::of_upstreams(document, &tree, pointer, service)),
                 }
             }
@@ -81,11 +83,11 @@ impl<'a> Split<'a> {
         }
     }
 
-    fn of_routes(document: &'a Current, tree: &Value, service: &str) -> Vec<Self> {
-        let routes = Rule::all(tree, ROUTES).into_iter().enumerate();
+    fn of_routes(document: &'a Current, tree: &Value, pointer: &str, service: &str) -> Vec<Self> {
+        let routes = Rule::all(tree, pointer).into_iter().enumerate();
         let splits = routes.map(|(index, route)| Self {
             document,
-            pointer: format!("{ROUTES}/{index}/services"),
+            pointer: format!("{pointer}/{index}/services"),
             route: Some([vec![route.name()], route.conditions()].concat().join(", ")),
             entries: route.services(),
         });

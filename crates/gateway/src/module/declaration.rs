@@ -94,7 +94,14 @@ impl Module for GatewayModule {
     }
 
     fn tables(&self) -> &'static [&'static str] {
-        &["routes", "descriptor-sets", "upstreams", "policies", "web"]
+        &[
+            "routes",
+            "groups",
+            "descriptor-sets",
+            "upstreams",
+            "policies",
+            "web",
+        ]
     }
 
     fn key_places(&self) -> &'static [(&'static str, &'static [&'static str])] {
@@ -121,9 +128,14 @@ impl Module for GatewayModule {
                 "routes.*.services.*.name",
                 "routes.*.mirror",
                 "routes.*.auth-request.service",
+                "groups.*.routes.*.service",
+                "groups.*.routes.*.services.*",
+                "groups.*.routes.*.services.*.name",
+                "groups.*.routes.*.mirror",
+                "groups.*.routes.*.auth-request.service",
                 "upstreams.KEY",
             ],
-            routes: &["policies.paths.*.path"],
+            routes: &["policies.paths.*.path", "groups.*.policies.paths.*.path"],
             is_critical: false,
         }
     }
@@ -151,9 +163,13 @@ impl Module for GatewayModule {
         }
 
         let table = lookup.table(NAME).await;
-        let configured = table["routes"].as_array().into_iter().flatten();
+        let groups = table["groups"]
+            .as_object()
+            .into_iter()
+            .flat_map(|groups| groups.values());
+        let lists = groups.chain([&table]).map(|owner| &owner["routes"]);
         // A single route needs no list.
-        for route in configured.chain([&table["routes"]]) {
+        for route in lists.flat_map(|list| list.as_array().into_iter().flatten().chain([list])) {
             known
                 .routes
                 .extend(route["path"].as_str().map(str::to_owned));

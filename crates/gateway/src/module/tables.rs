@@ -12,7 +12,20 @@ use crate::{LiveFeatureSettings, NAME, obstacles::Obstacles, routing::document::
 /// Reads the tables, with the warnings that are the same in every process.
 #[inline]
 pub(super) fn read(documents: &Reader<'_>) -> DocumentResult<LiveFeatureSettings> {
-    let tables: LiveFeatureSettings = documents.get(NAME)?;
+    let mut tables: LiveFeatureSettings = documents.get(NAME)?;
+    let of_groups = tables.join_groups().map_err(|conflict| {
+        let place = |key: &str| {
+            let document = documents.document_of(key).unwrap_or_default();
+            format!("{} in {document}", key.trim_end_matches(".path"))
+        };
+        let (first, second) = (place(&conflict.first), place(&conflict.second));
+        let message = format!("{second} is for the same requests as {first}: remove one of them");
+        documents.invalid(&conflict.second, message)
+    })?;
+    for (path, warning) in of_groups {
+        documents.warn(&format!("{NAME}.{path}"), warning);
+    }
+
     for (table, warnings) in [
         ("routes", tables.routes.warnings()),
         ("upstreams", tables.upstreams.warnings()),

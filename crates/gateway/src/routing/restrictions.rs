@@ -109,10 +109,7 @@ impl Restrictions {
                 .auth_request()
                 .is_some_and(|needed| Some(needed) != route.auth_request())
             {
-                let cause = format!(
-                    "the route lacks the `auth-request` of routes.{}",
-                    rule.route.position
-                );
+                let cause = format!("the route lacks the `auth-request` of {}", rule.route.place);
                 return Err(Error::of(&reasons::PERMISSION_DENIED).with_source(cause));
             }
         }

@@ -25,7 +25,7 @@ struct Section {
     frame: &'static str,
 }
 
-const SECTIONS: [Section; 11] = [
+const SECTIONS: [Section; 12] = [
     Section {
         title: "A route",
         source: ("routing/settings/keys.rs", "Fields"),
@@ -80,6 +80,11 @@ const SECTIONS: [Section; 11] = [
         title: "An entry of `open-responses`",
         source: ("policies/settings/open_limit.rs", "OpenLimitSettings"),
         frame: "policies:\n  paths:\n    - path: /**\n      open-responses:\n        - …",
+    },
+    Section {
+        title: "An entry of `groups`",
+        source: ("routing/document/groups.rs", "Fields"),
+        frame: "groups:\n  shop: …",
     },
 ];
 
@@ -275,5 +280,8 @@ async fn read_tables(table: Value) -> catena_config::Result<LiveFeatureSettings>
         defaults: json!({ "gateway": table }),
         ..Default::default()
     };
-    catena_config::Config::open(options).await?.get("gateway")
+    let config = catena_config::Config::open(options).await?;
+    let mut tables: LiveFeatureSettings = config.get("gateway")?;
+    assert_eq!(tables.join_groups(), Ok(Vec::new()));
+    Ok(tables)
 }

@@ -32,6 +32,12 @@ impl RuleCheck {
         !self.warnings.is_empty()
     }
 
+    /// The keys of the rule that have a warning, each with its message.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        self.warnings.iter().copied()
+    }
+
     /// Adds a warning for a key of the rule.
     pub fn warn(&mut self, key: &'static str, message: &'static str) {
         self.warnings.push((key, message));

@@ -20,7 +20,7 @@ use crate::{
     secrets::hide,
     sources::{
         document::Current,
-        routes::{GATEWAY, POLICIES, ROUTES, Rule, settings},
+        routes::{GATEWAY, POLICIES, ROUTES, Rule, lists_in, settings},
     },
     timeouts::part,
     user::User,
@@ -112,7 +112,7 @@ fn notices(survey: &Survey) -> Html {
 fn sources(documents: &[Current], pointer: &str) -> Html {
     let holders = documents
         .iter()
-        .filter(|it| it.tree().pointer(pointer).is_some());
+        .filter(|it| !lists_in(&it.tree(), pointer).is_empty());
     html! { @for document in holders { " · " (document_link(&document.name)) } }
 }
 

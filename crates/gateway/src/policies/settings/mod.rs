@@ -46,6 +46,25 @@ impl PolicySettings {
         let warnings = warnings.map(|(key, message)| (format!("paths.{key}"), message.clone()));
         warnings.collect()
     }
+
+    /// Reads the policies of a group, which has no settings for the whole gateway.
+    pub(crate) fn deserialize_paths<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let settings = Self::deserialize(from)?;
+        if settings.load_shedding {
+            return Err(invalid(
+                "only `paths` in a group: set `load-shedding` in gateway.policies",
+            ));
+        }
+        Ok(settings)
+    }
+
+    /// The same policies, as those of the group with this key.
+    pub(crate) fn below(mut self, group: &str) -> Self {
+        for policy in &mut self.paths {
+            policy.place = format!("{group}.{}", policy.place);
+        }
+        self
+    }
 }
 
 #[derive(Deserialize)]
@@ -82,7 +101,7 @@ impl<'de> Deserialize<'de> for PolicySettings {
 fn paths<'de, D: Deserializer<'de>>(from: D) -> Result<CheckedRules<PathPolicy>, D::Error> {
     let mut policies = Vec::<PathPolicy>::deserialize(from)?;
     for (position, policy) in policies.iter_mut().enumerate() {
-        policy.position = position;
+        policy.place = format!("policies.paths.{position}");
     }
     for (_, later) in repeated_hosts(policies.iter().map(PathPolicy::scope)) {
         let message = "an earlier policy has the same path for one of these hosts";

@@ -31,8 +31,8 @@ const WORKERS_PER_CPU: usize = 2;
 /// How the requests of a path are served. By default, nothing is limited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PathPolicy {
-    /// The index in the settings.
-    pub(crate) position: usize,
+    /// The key below `gateway`, such as `policies.paths.3`.
+    pub(crate) place: String,
     /// A pattern such as `/users/{id}` or `/files/{*rest}`.
     pub(crate) path: String,
     /// The same path, without empty segments.
@@ -207,7 +207,7 @@ impl<'de> Deserialize<'de> for PathPolicy {
         }
 
         Ok(Self {
-            position: 0,
+            place: String::new(),
             path: fields.path,
             hosts: fields.hosts,
             methods,
@@ -239,11 +239,11 @@ impl ListedRule for PathPolicy {
     }
 
     fn key(&self) -> String {
-        format!("gateway.policies.paths.{}.path", self.position)
+        format!("gateway.{}.path", self.place)
     }
 
     fn name(&self) -> String {
-        format!("the policy paths.{}", self.position)
+        format!("the policy {}", self.place.trim_start_matches("policies."))
     }
 
     fn role(&self) -> Role {
@@ -301,7 +301,7 @@ impl PathPolicy {
     /// A policy for all requests that limits nothing.
     pub(crate) fn unlimited(name: &str) -> Self {
         Self {
-            position: 0,
+            place: String::new(),
             path: name.to_owned(),
             pattern: PathPattern::parse("/{*rest}").expect("the pattern is valid"),
             hosts: HostPatterns::default(),

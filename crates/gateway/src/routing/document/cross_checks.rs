@@ -122,7 +122,7 @@ fn about_sites(tables: &LiveFeatureSettings, hosts: &KnownHosts) -> Vec<Advice> 
 fn about_policies(tables: &LiveFeatureSettings, hosts: &KnownHosts) -> Vec<Advice> {
     let mut advice = RuleList::new(&tables.policies.paths).advice();
     for policy in &tables.policies.paths {
-        let key = format!("{NAME}.policies.paths.{}", policy.position);
+        let key = format!("{NAME}.{}", policy.place);
         advice.extend(hosts.misspelt(&key, &policy.hosts));
 
         let of_rates = policy.limits.iter().map(|limit| &limit.by);

@@ -1,18 +1,24 @@
 //! [`LiveFeatureSettings`]: the tables of the gateway's documents.
 
+use std::collections::BTreeMap;
+
 use catena_app::UpstreamSettings;
 use catena_transcode::DescriptorSets;
 use serde::Deserialize;
 
+use super::Group;
 use crate::{policies::PolicySettings, routing::RoutingSettings, web::WebSettings};
 
-/// The settings of the features: the keys `routes`, `descriptor-sets`, `upstreams`, `policies` and
-/// `web` of the table `gateway`.
+/// The settings of the features: the keys `routes`, `groups`, `descriptor-sets`, `upstreams`, `policies`
+/// and `web` of the table `gateway`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct LiveFeatureSettings {
     /// The routes to other services.
     pub routes: RoutingSettings,
+    /// Further routes and policies, by the names of their groups. Reading the documents moves them into
+    /// `routes` and `policies`.
+    pub groups: BTreeMap<String, Group>,
     /// The schemas of gRPC services without reflection.
     #[serde(rename = "descriptor-sets")]
     pub descriptor_sets: DescriptorSets,

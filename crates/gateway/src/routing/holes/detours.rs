@@ -277,11 +277,11 @@ fn message<R: ListedRule>(
     requests: &Requests<'_>,
 ) -> String {
     format!(
-        "{requests} escapes {} for {}, because routes.{} leads to the same path of the upstream: \
+        "{requests} escapes {} for {}, because {} leads to the same path of the upstream: \
          restrict {} too; if that is intended, {}",
         strict.rule.name(),
         strict.scope().hosts.qualify(strict.rule.written_path()),
-        route.rule.position,
+        route.rule.place,
         requests.path.as_str(),
         strict.rule.exception_for(requests.path)
     )

@@ -188,9 +188,9 @@ fn message<R: ListedRule>(
         strict.rule.exception_for(requests.path) + " on the other hosts"
     };
     format!(
-        "routes.{} also serves {requests}, which escapes {} for {}: {remedy}; if that is intended, \
+        "{} also serves {requests}, which escapes {} for {}: {remedy}; if that is intended, \
          {exception}",
-        route.rule.position,
+        route.rule.place,
         strict.rule.name(),
         strict.scope().hosts.qualify(strict.rule.written_path())
     )

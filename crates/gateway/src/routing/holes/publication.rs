@@ -4,7 +4,7 @@
 //! documents of `auth`. Gateways with `--auth FILE` keep a copy of the file's access rules at
 //! [`file_rules_key`], so that every publisher sees them.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use catena_app::{auth::AccessRules, module::Offer};
 use catena_config::{
@@ -12,9 +12,10 @@ use catena_config::{
     center::invariant::{Invariant, Tables, read},
 };
 use catena_middleware::path::holes::Holes;
+use serde_json::Value;
 
 use super::{find_holes, stand_ins::with_stand_ins};
-use crate::{LiveFeatureSettings, NAME};
+use crate::{LiveFeatureSettings, NAME, routing::document::Group};
 
 /// The application whose documents `--auth store` follows.
 pub(super) const AUTH: &str = "auth";
@@ -62,15 +63,18 @@ fn violation(before: &Tables, after: &Tables) -> Option<(String, String)> {
 fn holes_of(stored: &Tables) -> Holes {
     let gateway = stored.table(NAME);
     let known = |key| with_stand_ins(key, &gateway[key]).filter(|value| !value.is_null());
-    let tables = LiveFeatureSettings {
+    let mut tables = LiveFeatureSettings {
         routes: known("routes")
             .and_then(|routes| read(&routes))
             .unwrap_or_default(),
         policies: known("policies")
             .and_then(|policies| read(&policies))
             .unwrap_or_default(),
+        groups: groups_of(gateway),
         ..LiveFeatureSettings::default()
     };
+    // A gateway rejects documents with a conflict, so they open no hole.
+    let _conflict = tables.join_groups();
 
     let published = published_rules(stored);
     let of_file = serde_json::from_slice::<Option<AccessRules>>(&stored.value_of_key);
@@ -82,6 +86,13 @@ fn holes_of(stored: &Tables) -> Holes {
         }
         None => find_holes(&tables, &published),
     }
+}
+
+fn groups_of(gateway: &Value) -> BTreeMap<String, Group> {
+    let groups = gateway["groups"].as_object().into_iter().flatten();
+    groups
+        .filter_map(|(name, group)| Some((name.clone(), read(&with_stand_ins("", group)?)?)))
+        .collect()
 }
 
 /// The access rules in the documents of `auth`.

@@ -470,6 +470,7 @@ impl<'de> Deserialize<'de> for RouteSettings {
 
         Ok(Self {
             position: 0,
+            place: String::new(),
             check,
             path: path.clone(),
             auth_request: fields.auth_request,

@@ -22,6 +22,8 @@ use crate::routing::identity::Vouchers;
 #[derive(Clone, Debug, Default)]
 pub struct RoutingSettings {
     pub(in crate::routing) routes: Vec<Arc<RouteSettings>>,
+    /// The number of routes as they are written. `routes` lacks those that another one hides.
+    written: usize,
     warnings: Vec<(String, String)>,
 }
 
@@ -30,6 +32,38 @@ impl RoutingSettings {
     /// `0.path`, and what to write instead.
     pub fn warnings(&self) -> Vec<(String, String)> {
         self.warnings.clone()
+    }
+
+    /// The same routes, as those of the group with this key.
+    pub(crate) fn below(mut self, group: &str) -> Self {
+        for route in self.routes.iter_mut().map(Arc::make_mut) {
+            route.place = format!("{group}.{}", route.place);
+        }
+        self
+    }
+
+    /// Adds the routes of other lists. No two of all these lists may have a route for the same requests.
+    /// Returns the warnings about the routes together, with keys below `gateway`.
+    pub(crate) fn append(&mut self, lists: Vec<Self>) -> Vec<(String, String)> {
+        let mut routes: Vec<_> = self.routes.drain(..).map(Arc::unwrap_or_clone).collect();
+        for list in lists {
+            for mut route in list.routes.into_iter().map(Arc::unwrap_or_clone) {
+                route.position += self.written;
+                routes.push(route);
+            }
+            self.written += list.written;
+        }
+
+        warn_about_several_writers(&mut routes);
+        warn_about_shared_names(&mut routes);
+        let mut warnings = Vec::new();
+        for route in &routes {
+            let own = route.check.warnings();
+            warnings
+                .extend(own.map(|(key, text)| (format!("{}.{key}", route.place), text.to_owned())));
+        }
+        self.routes = routes.into_iter().map(Arc::new).collect();
+        warnings
     }
 
     /// Whether a route serves files.
@@ -88,13 +122,13 @@ impl RoutingSettings {
         })
     }
 
-    /// The positions of the routes whose folders cannot be served now, each with the cause.
+    /// The places of the routes whose folders cannot be served now, each with the cause.
     pub(crate) fn folder_problems(
         &self,
         allowed: &[PathBuf],
-    ) -> impl Iterator<Item = (usize, String)> {
+    ) -> impl Iterator<Item = (&str, String)> {
         let routes = self.routes.iter();
-        routes.filter_map(|route| Some((route.position, route.folder()?.problem(allowed)?)))
+        routes.filter_map(|route| Some((route.place.as_str(), route.folder()?.problem(allowed)?)))
     }
 }
 
@@ -206,7 +240,9 @@ impl<'de> Visitor<'de> for RoutesVisitor {
         let mut routes = Vec::<RouteSettings>::deserialize(SeqAccessDeserializer::new(items))?;
         for (position, route) in routes.iter_mut().enumerate() {
             route.position = position;
+            route.place = format!("routes.{position}");
         }
+        let written = routes.len();
 
         warn_about_several_writers(&mut routes);
         warn_about_shared_hosts(&mut routes);
@@ -228,6 +264,7 @@ impl<'de> Visitor<'de> for RoutesVisitor {
         })?;
         Ok(RoutingSettings {
             routes: checked.rules.into_iter().map(Arc::new).collect(),
+            written,
             warnings: checked.warnings,
         })
     }

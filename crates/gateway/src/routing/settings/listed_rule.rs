@@ -25,11 +25,11 @@ impl ListedRule for RouteSettings {
     }
 
     fn key(&self) -> String {
-        format!("gateway.routes.{}.path", self.position)
+        format!("gateway.{}.path", self.place)
     }
 
     fn name(&self) -> String {
-        format!("the restriction of routes.{}", self.position)
+        format!("the restriction of {}", self.place)
     }
 
     fn role(&self) -> Role {

@@ -20,8 +20,10 @@ use crate::routing::{files::Folder, reply::Reply, shared_caches};
 /// The settings of one route.
 #[derive(Clone, Debug)]
 pub struct RouteSettings {
-    /// The index in the settings as they are written.
+    /// The index in the settings as they are written. The routes of groups follow the others.
     pub(crate) position: usize,
+    /// The key below `gateway`, such as `routes.3` or `groups.shop.routes.0`.
+    pub(crate) place: String,
     pub(in crate::routing) path: PathPattern,
     pub(in crate::routing) conditions: Conditions,
     pub(in crate::routing) networks: Networks,

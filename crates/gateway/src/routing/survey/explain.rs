@@ -199,7 +199,7 @@ impl Survey {
             .unwrap_or_default()
         {
             let path = holding.conditions.hosts.qualify(holding.path.as_str());
-            let name = format!("routes.{} for {path}", holding.position);
+            let name = format!("{} for {path}", holding.place);
 
             if holding.is_block() {
                 explanation.add("restrictions", format!("{name} refuses everyone"));
@@ -262,7 +262,7 @@ impl Survey {
 
         match &route.target {
             Target::Reply(Reply::Text(status, _)) if !status.is_success() => {
-                Outcome::refused(status.as_u16(), format!("from routes.{}", route.position))
+                Outcome::refused(status.as_u16(), format!("from {}", route.place))
             }
             Target::Folder(_) if ![Method::GET, Method::HEAD].contains(request.method()) => {
                 for condition in &conditions {

@@ -77,7 +77,7 @@ impl Survey {
 
         match &self.folder_problems {
             None => RouteState::Unknown("no gateway has reported on its folders".to_owned()),
-            Some(problems) => match problems.get(&route.position) {
+            Some(problems) => match problems.get(&route.place) {
                 Some(cause) => RouteState::MissingFolder(cause.clone()),
                 None => RouteState::Serving,
             },

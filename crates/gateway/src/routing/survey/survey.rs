@@ -25,9 +25,9 @@ pub struct Survey {
     pub(super) decider: Decider,
     pub(super) policies: PolicyTable,
     pub(super) registry: Registry,
-    /// What gateways report about their folders, by the positions of the routes. `None` until a gateway
+    /// What gateways report about their folders, by the places of the routes. `None` until a gateway
     /// has reported.
-    pub(super) folder_problems: Option<HashMap<usize, String>>,
+    pub(super) folder_problems: Option<HashMap<String, String>>,
 }
 
 impl Survey {
@@ -46,10 +46,8 @@ impl Survey {
     /// Sets the keys of the settings that running gateways cannot carry out, each with the cause.
     pub fn set_failing_settings(&mut self, failing: Vec<(String, String)>) {
         let of_folders = failing.into_iter().filter_map(|(key, cause)| {
-            let position = key
-                .strip_prefix("gateway.routes.")?
-                .strip_suffix(".folder")?;
-            Some((position.parse().ok()?, cause))
+            let place = key.strip_prefix("gateway.")?.strip_suffix(".folder")?;
+            Some((place.to_owned(), cause))
         });
         self.folder_problems = Some(of_folders.collect());
     }
