@@ -108,6 +108,8 @@ pub(crate) struct ListenerReporter {
     /// The instance's application.
     pub(crate) app: String,
     pub(crate) ttl_secs: i64,
+    /// See [`StoreOptions::reported_status`](crate::StoreOptions::reported_status).
+    pub(crate) status: Option<watch::Receiver<Status>>,
     /// Cancelled at shutdown.
     pub(crate) closing: CancellationToken,
 }
@@ -115,7 +117,7 @@ pub(crate) struct ListenerReporter {
 impl ListenerReporter {
     /// Runs until shutdown. Gets a new lease whenever the old one is lost.
     pub(crate) async fn run(self, updater: Arc<Updater>) {
-        let mut status = updater.status();
+        let mut status = self.status.clone().unwrap_or_else(|| updater.status());
         let mut backoff = BACKOFF;
         loop {
             let options = SessionOptions {

@@ -4,9 +4,12 @@ use std::{collections::BTreeMap, ffi::OsString, path::PathBuf, sync::Arc, time::
 
 use catena_client::Kv;
 use serde_json::Value;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{AppName, Identity, Keyring, Result, listener::ListenerReporter, sources::Scope};
+use crate::{
+    AppName, Identity, Keyring, Result, Status, listener::ListenerReporter, sources::Scope,
+};
 
 /// The sources of a configuration. Each is optional.
 #[derive(Clone, Default)]
@@ -61,6 +64,10 @@ pub struct StoreOptions {
     pub is_listed: bool,
     /// How long the instance's report remains in the store after the instance has crashed.
     pub listener_ttl: Duration,
+    /// The status to report, for a program that needs time to put a change into effect. It passes on each
+    /// [`Config::status`](crate::Config::status) when it has done so.
+    #[doc(hidden)]
+    pub reported_status: Option<watch::Receiver<Status>>,
 }
 
 impl StoreOptions {
@@ -81,6 +88,7 @@ impl StoreOptions {
             begins_without: false,
             is_listed: true,
             listener_ttl: Duration::from_secs(10),
+            reported_status: None,
         }
     }
 
@@ -133,6 +141,7 @@ impl StoreOptions {
             app: self.app.clone(),
             // Leases have at least one second.
             ttl_secs: i64::try_from(self.listener_ttl.as_secs().max(1)).unwrap_or(i64::MAX),
+            status: self.reported_status.clone(),
             closing,
         })
     }

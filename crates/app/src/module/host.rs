@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use catena_auth::Operation;
-use catena_config::{Config, ConfigOptions, Keyring, Parser, Reader};
+use catena_config::{Config, ConfigOptions, Keyring, Parser, Reader, Status};
 use catena_telemetry::log::LevelControl;
 use catena_util::task::spawn;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -233,8 +233,11 @@ impl Context<'_> {
 
         let log_levels = self.host.log_levels.clone();
         service.before_serving = Some(Box::new(move |running| {
+            let reported = watch::Sender::default();
+            let mut store = app.documents_of(module.name(), running.id());
+            store.reported_status = Some(reported.subscribe());
             let options = ConfigOptions {
-                store: Some(app.documents_of(module.name(), running.id())),
+                store: Some(store),
                 keys: app.inner.settings.keyring.clone(),
                 ..options
             };
@@ -243,6 +246,7 @@ impl Context<'_> {
                 module,
                 gate,
                 first,
+                reported,
                 log_levels,
                 running,
             };
@@ -296,6 +300,8 @@ struct Follower {
     module: &'static dyn Module,
     gate: Gate,
     first: watch::Sender<Option<ModuleSettings>>,
+    /// Gets each status once its documents are in effect, so that a publisher who waits is not too early.
+    reported: watch::Sender<Status>,
     log_levels: Arc<LogLevels>,
     running: RunningService,
 }
@@ -326,7 +332,8 @@ impl Follower {
         config.confirm();
         let mut applied = None;
         loop {
-            // The problem is read first: once it is gone, the watched value has the documents.
+            // The status and the problem are read first: the watched value then has their documents.
+            let current = status.borrow_and_update().clone();
             let problem = gate::problem(&config, self.module.is_entry_point());
             let documents = watched.load();
             let is_new = !applied
@@ -340,6 +347,7 @@ impl Follower {
             }
 
             self.gate.set(problem);
+            self.reported.send_replace(current);
             self.first.send_replace(Some(documents.settings.clone()));
             tokio::select! {
                 changed = watched.changed() => drop(changed?),
