@@ -1,7 +1,8 @@
 //! Notices when somebody deletes keys that Catena needs, and reports the revision that must be undone.
 //!
 //! Events do not say which request has deleted a key. But Catena's own commands remove one document
-//! or one record, such as an account, at a time. So a revision is reported if it has
+//! or one record, such as an account, at a time; only an apply removes more, and it writes the record of its
+//! folder in the same revision. So a revision is reported if it has
 //!
 //! - deleted a shared secret,
 //! - deleted a revocation whose lease has not ended, or
@@ -19,10 +20,12 @@ use catena_app::App;
 use catena_client::{
     Kv, Result,
     pb::{
-        LeaseTimeToLiveRequest, RangeRequest, WatchCreateRequest, watch_create_request::FilterType,
+        LeaseTimeToLiveRequest, RangeRequest, RangeResponse, WatchCreateRequest,
+        watch_create_request::FilterType,
     },
     request,
 };
+use catena_config::center::folder::records_prefix;
 use catena_key_roots::{Key, Kind};
 use catena_util::task::join_all;
 use tokio::time::sleep;
@@ -46,6 +49,7 @@ pub(super) async fn watch(app: App) {
             kv: app.kv(),
             records: Records::new(&app),
             prefix: root.prefix_in(app.namespace()),
+            applies: records_prefix(app.namespace()),
             folder: root.records,
             next_revision: 0,
         };
@@ -58,6 +62,8 @@ struct RootWatch {
     kv: Arc<dyn Kv>,
     records: Records,
     prefix: String,
+    /// The prefix of the keys that applies write.
+    applies: String,
     /// The root's folder of [records](catena_key_roots::Root::records).
     folder: Option<&'static str>,
     /// The first revision that is not yet judged; 0 before the first watch.
@@ -121,8 +127,9 @@ impl RootWatch {
     /// Reports the revision if one of its keys is lost.
     async fn judge(&self, revision: i64, mut keys: Vec<Bytes>) -> Result<()> {
         let folder = self.folder_with_several(&keys).unwrap_or_default();
-        let is_emptied =
-            !self.may_be_command(&keys).await? && self.was_empty(folder, revision).await?;
+        let is_emptied = !self.may_be_command(&keys).await?
+            && self.was_empty(folder, revision).await?
+            && !self.was_apply(revision).await?;
         let is_irreplaceable = |key: &Bytes| Key::of(key).kind == Kind::SharedSecret;
         if !is_emptied {
             keys.retain(|key| is_irreplaceable(key) || Key::of(key).kind == Kind::Revocation);
@@ -186,18 +193,37 @@ impl RootWatch {
         }
     }
 
-    /// Whether a folder of the root had no key after this revision. After a compaction, the present state counts.
+    /// Whether a folder of the root had no key after this revision.
     async fn was_empty(&self, folder: &str, revision: i64) -> Result<bool> {
-        let count_at = |revision| RangeRequest {
-            revision,
+        let count = RangeRequest {
             count_only: true,
             ..request::get_prefix(format!("{}{folder}", self.prefix))
         };
-        let found = match self.kv.range(count_at(revision)).await {
-            Err(error) if error.is_compacted() => self.kv.range(count_at(0)).await?,
-            found => found?,
+        Ok(self.range_at(count, revision).await?.count == 0)
+    }
+
+    /// Whether this revision is that of `catena apply`, or of its undo.
+    async fn was_apply(&self, revision: i64) -> Result<bool> {
+        let keys = RangeRequest {
+            keys_only: true,
+            ..request::get_prefix(self.applies.clone())
         };
-        Ok(found.count == 0)
+        let found = self.range_at(keys, revision).await?.kvs;
+        Ok(found
+            .iter()
+            .any(|pair| pair.view().mod_revision == revision))
+    }
+
+    /// Reads at a revision. After a compaction, the present state counts.
+    async fn range_at(&self, range: RangeRequest, revision: i64) -> Result<RangeResponse> {
+        let earlier = RangeRequest {
+            revision,
+            ..range.clone()
+        };
+        match self.kv.range(earlier).await {
+            Err(error) if error.is_compacted() => self.kv.range(range).await,
+            found => found,
+        }
     }
 
     /// The key as it was before its deletion, unless it would have ended anyway. After a compaction, its
