@@ -151,7 +151,7 @@ impl Replica {
         for prefix in self.left_out.keys().chain(source.left_out.keys()) {
             changes.retain(|(key, _)| !key.starts_with(prefix.as_bytes()));
         }
-        changes.sort_by_key(revision);
+        changes.sort_by(|a, b| (revision(a), subject(a)).cmp(&(revision(b), subject(b))));
 
         let size =
             |(key, entry): &Change| key.len() + entry.as_ref().map_or(0, |it| it.value.len());
@@ -162,6 +162,11 @@ impl Replica {
 
         let mut batches: Vec<Vec<Change>> = Vec::new();
         let groups = changes.chunk_by(|a, b| revision(a) == revision(b));
+        // An apply can be too large for one batch, but the keys of each of its documents stay together.
+        let groups = groups.flat_map(|group| {
+            let is_whole = fits(&[], group);
+            group.chunk_by(move |a, b| is_whole || subject(a) == subject(b))
+        });
         for group in groups.flat_map(|it| it.chunks(BATCH_CHANGES_MAX)) {
             match batches.last_mut() {
                 Some(batch) if fits(batch, group) => batch.extend_from_slice(group),
@@ -187,6 +192,12 @@ impl Replica {
 /// The revision at which the source has written a key.
 fn revision((_, entry): &Change) -> Option<i64> {
     entry.as_ref().map(|it| it.revision)
+}
+
+/// The namespace, the application and the name of the document that a key belongs to. Empty for other keys.
+fn subject((key, _): &Change) -> Vec<&[u8]> {
+    let segments = key.split(|byte| *byte == b'/').skip(3).take(3);
+    segments.filter(|_| key.starts_with(b"/config")).collect()
 }
 
 /// Whether a store refuses a request because of its keys or its size, so that other requests can succeed.
@@ -222,5 +233,38 @@ impl Batches {
         self.0.push_front(batch.split_off(at.unwrap_or(middle)));
         self.0.push_front(batch);
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_of_a_document_stay_together_in_a_large_apply() {
+        let mut source = Replica::default();
+        for number in 0..70 {
+            for (root, suffix) in [
+                ("config", ""),
+                ("config-meta", ""),
+                ("config-history", "/1"),
+            ] {
+                let entry = Entry {
+                    value: Bytes::new(),
+                    revision: 7,
+                };
+                let key = format!("/{root}/v1/default/shop/{number}{suffix}");
+                source.entries.insert(key.into(), entry);
+            }
+        }
+
+        let batches = Replica::default().batches_from(&source);
+        assert_eq!(Vec::from_iter(batches.iter().map(Vec::len)), [99, 99, 12]);
+        for keys in batches.iter().flat_map(|batch| batch.chunks(3)) {
+            assert!(
+                keys.iter().all(|key| subject(key) == subject(&keys[0])),
+                "{keys:?}"
+            );
+        }
     }
 }
