@@ -61,6 +61,7 @@ async fn history_names_the_token_of_every_change() {
     .unwrap();
 
     for (method, path, body) in [
+        ("PUT", "", r#"{"content": "a: 0"}"#),
         ("PUT", "", r#"{"content": "a: 1", "author": "alice"}"#),
         ("POST", "/rollback", r#"{"to": 1, "author": "alice"}"#),
         (

@@ -16,6 +16,7 @@ mod discovery;
 mod documents;
 mod exit_codes;
 mod flags;
+mod folders;
 mod head_limits;
 mod history;
 mod kubernetes;

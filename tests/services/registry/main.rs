@@ -42,6 +42,7 @@ const SHARED: &[&[Case]] = &[
     discovery::watch::CASES,
     outages::disconnect::CASES,
     config::center::CASES,
+    config::folders::CASES,
     config::invalid_documents::CASES,
     config::sealed_values::CASES,
     config::http_api::CASES,

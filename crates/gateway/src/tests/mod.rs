@@ -43,6 +43,7 @@ mod compression;
 mod descriptor_sets;
 mod fixture;
 mod forwarding;
+mod groups;
 mod grpc_web;
 mod holes;
 mod isolation;

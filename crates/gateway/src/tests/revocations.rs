@@ -9,7 +9,7 @@ use catena_client::{Kv, request};
 use framework::{fake_store::FakeStore, wait_until};
 use serde_json::json;
 
-use super::fixture::{SECRET, STEP_TIMEOUT};
+use super::fixture::{SECRET, STEP_TIMEOUT, TestGateway};
 
 const REVOKED: &str = "/auth/v1/default/revoked/";
 
@@ -83,4 +83,38 @@ async fn running_process_keeps_lost_revocations_and_writes_them_back() {
         let login = running.log_in("mallory", "new".into(), None).await;
         running.verify(&login.unwrap().access).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn only_a_change_of_an_account_ends_its_sessions() {
+    let gateway = TestGateway::with_authentication().await;
+    let authenticator = gateway.app.authenticator().unwrap();
+    let accounts = Accounts::new(gateway.app.kv(), "default");
+    let ann = |scopes: &[&str]| Account {
+        name: "ann".to_owned(),
+        scopes: scopes.iter().map(|scope| (*scope).to_owned()).collect(),
+    };
+    let put = async |scopes: &[&str], password: &str| {
+        accounts
+            .put_if_changed(&ann(scopes), password.to_owned())
+            .await
+            .unwrap()
+    };
+    let log_in = async || authenticator.log_in("ann", "secret".to_owned(), None).await;
+
+    assert!(accounts.set_scopes(&ann(&["a"])).await.is_err());
+    assert!(put(&["a", "b"], "secret").await);
+    let session = log_in().await.unwrap();
+
+    assert!(!put(&["b", "a"], "secret").await);
+    assert!(!accounts.set_scopes(&ann(&["a", "b"])).await.unwrap());
+    let session = authenticator.refresh(&session.refresh).await.unwrap();
+
+    assert!(accounts.set_scopes(&ann(&["a"])).await.unwrap());
+    assert!(authenticator.refresh(&session.refresh).await.is_err());
+    assert_eq!(accounts.list().await.unwrap(), [ann(&["a"])]);
+    log_in().await.unwrap();
+
+    assert!(put(&["a"], "other").await);
+    assert!(log_in().await.is_err());
 }

@@ -119,8 +119,13 @@ async fn concurrent_publications_of_one_version_have_one_winner(fixture: &Fixtur
     );
 
     for version in 1..6 {
-        let publish =
-            (0..4).map(|n| center.publish(&name, rate(n), ExpectedVersion::Version(version)));
+        let publish = (0..4).map(|n| {
+            center.publish(
+                &name,
+                rate(10 * version + n),
+                ExpectedVersion::Version(version),
+            )
+        });
         let published = join_all(publish).await;
         let won: Vec<_> = published.iter().flatten().collect();
         ensure!(

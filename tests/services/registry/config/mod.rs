@@ -1,6 +1,7 @@
 //! The configuration centre: publishing, watching, and its HTTP interfaces.
 
 pub(crate) mod center;
+pub(crate) mod folders;
 pub(crate) mod http_api;
 pub(crate) mod invalid_documents;
 pub(crate) mod nacos;
