@@ -95,6 +95,8 @@ pub(super) struct Selection<C> {
     documents: Vec<Candidates>,
     /// For each apply, the indexes of its documents, with the versions that it has given them.
     ties: Vec<Vec<(usize, u64)>>,
+    /// The choices that have failed. All documents of an apply lead to the same one.
+    failed: HashMap<Vec<usize>, Error>,
     check: C,
 }
 
@@ -111,6 +113,7 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
         Self {
             documents,
             ties,
+            failed: HashMap::new(),
             check,
         }
     }
@@ -126,7 +129,7 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
     pub(super) fn find_valid(&mut self, last_good: &[Arc<Document>]) -> bool {
         for n in (0..self.documents.len()).rev() {
             self.documents[n].choose(|_| false);
-            if self.left_behind().is_none() && self.check().is_ok() {
+            if self.left_behind().is_empty() && self.check().is_ok() {
                 return true;
             }
             self.documents[n].chosen = 0;
@@ -139,7 +142,7 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
                 Some(newest) => newest.chosen += 1,
                 None => break,
             }
-            if self.left_behind().is_none() && self.check().is_ok() {
+            if self.left_behind().is_empty() && self.check().is_ok() {
                 return true;
             }
         }
@@ -174,7 +177,7 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
             return false;
         }
 
-        let before: Vec<_> = self.documents.iter().map(|other| other.chosen).collect();
+        let before = self.choice();
         for better in 0..before[n] {
             self.documents[n].chosen = better;
             self.complete_applies();
@@ -192,28 +195,52 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
 
     /// Advances documents as little as possible, until no apply is chosen in part.
     fn complete_applies(&mut self) {
-        while let Some((n, version)) = self.left_behind() {
-            let candidates = &mut self.documents[n];
-            let mut newer = 0..candidates.chosen;
-            let oldest = newer.rfind(|index| candidates.has_reached(*index, version));
-            candidates.chosen = oldest.unwrap_or_default();
+        loop {
+            let left_behind = self.left_behind();
+            if left_behind.is_empty() {
+                return;
+            }
+            for (n, version) in left_behind {
+                let candidates = &mut self.documents[n];
+                let mut indexes = 0..=candidates.chosen;
+                let oldest = indexes.rfind(|index| candidates.has_reached(*index, version));
+                candidates.chosen = oldest.unwrap_or_default();
+            }
         }
     }
 
-    /// A document that lacks the change of an apply, although another document has its part. Returns its
-    /// index, and the version that it needs.
-    fn left_behind(&self) -> Option<(usize, u64)> {
+    /// The documents that lack the change of an apply, although another document has its part: their indexes,
+    /// and the versions that they need.
+    fn left_behind(&self) -> Vec<(usize, u64)> {
         let has_change = |&(n, version): &(usize, u64)| {
             let candidates = &self.documents[n];
             candidates.has_reached(candidates.chosen, version)
         };
         let begun = self.ties.iter().filter(|tie| tie.iter().any(has_change));
-        begun.flatten().copied().find(|member| !has_change(member))
+        begun
+            .flatten()
+            .copied()
+            .filter(|member| !has_change(member))
+            .collect()
     }
 
     fn check(&mut self) -> Result<()> {
+        let choice = self.choice();
+        if let Some(error) = self.failed.get(&choice) {
+            return Err(error.clone());
+        }
         let chosen = self.chosen();
-        (self.check)(chosen)
+        (self.check)(chosen).inspect_err(|error| {
+            self.failed.insert(choice, error.clone());
+        })
+    }
+
+    /// The index of each document's chosen version.
+    fn choice(&self) -> Vec<usize> {
+        self.documents
+            .iter()
+            .map(|candidates| candidates.chosen)
+            .collect()
     }
 
     fn chosen(&self) -> Vec<Arc<Document>> {

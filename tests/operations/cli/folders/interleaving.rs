@@ -18,7 +18,7 @@ use super::{Team, printed};
 const STEPS: u64 = 24;
 
 /// Set `SEED` for another order.
-const DEFAULT_SEED: u64 = 1;
+const DEFAULT_SEED: u64 = 3;
 
 /// A limit has this burst, plus the number of its step. No client reaches it.
 const BURST: u64 = 500_000;

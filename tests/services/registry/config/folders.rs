@@ -25,7 +25,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(empty_or_mistyped_folder_prunes_nothing),
     case!(undo_restores_documents_schemas_and_owners),
     case!(undo_loses_no_later_change),
-    case!(hundred_documents_are_one_transaction),
+    case!(large_apply_is_one_transaction_or_is_refused),
     case!(listener_never_sees_a_part_of_an_apply),
 ];
 
@@ -125,6 +125,10 @@ impl<'a> Store<'a> {
     }
 }
 
+fn with_text<'a>(names: &'a [String], text: &'a str) -> Vec<(&'a str, &'a str)> {
+    names.iter().map(|name| (name.as_str(), text)).collect()
+}
+
 fn check_refused(outcome: Result<Plan, ApplyError>, reason: &str) -> Result<()> {
     let error = outcome.err().map(|error| error.to_string());
     ensure!(
@@ -213,7 +217,8 @@ async fn apply_names_who_has_published_in_between(fixture: &Fixture) -> Result<(
 
     let plan = store.center.plan(&apply).await?;
     store.put("shop/b.yaml", "b: 3").await?;
-    let reason = r#"(claims "bob") has published version 2 of shop/b.yaml in the meantime"#;
+    let reason =
+        r#"version 2 of shop/b.yaml was published by unverified (claims "bob") in the meantime"#;
     check_refused(store.center.commit(&apply, plan).await, reason)?;
     store
         .check(&[("shop/a.yaml", "a: 1"), ("shop/b.yaml", "b: 3")])
@@ -224,7 +229,7 @@ async fn apply_names_who_has_published_in_between(fixture: &Fixture) -> Result<(
         .center
         .delete_by(&store.name("shop/b.yaml"), "eve", ExpectedVersion::Any)
         .await?;
-    let reason = r#"(claims "eve") has deleted shop/b.yaml"#;
+    let reason = r#"shop/b.yaml was deleted by unverified (claims "eve")"#;
     check_refused(store.center.commit(&apply, plan).await, reason)?;
 
     let plan = store.center.plan(&apply).await?;
@@ -233,7 +238,7 @@ async fn apply_names_who_has_published_in_between(fixture: &Fixture) -> Result<(
         .await?;
     check_refused(
         store.center.commit(&apply, plan).await,
-        "has applied the folder shop",
+        "the folder shop was applied by",
     )?;
 
     // Another team's apply is no conflict.
@@ -367,7 +372,7 @@ async fn undo_loses_no_later_change(fixture: &Fixture) -> Result<()> {
     store.put("app/b.yaml", "b: 2").await?;
     check_refused(
         store.run("shop", Goal::Undo).await,
-        "version 2 of app/b.yaml since that apply",
+        "version 2 of app/b.yaml was published by",
     )?;
     store
         .check(&[("app/a.yaml", "a: 1"), ("app/b.yaml", "b: 2")])
@@ -375,21 +380,18 @@ async fn undo_loses_no_later_change(fixture: &Fixture) -> Result<()> {
 }
 
 /// C4.
-async fn hundred_documents_are_one_transaction(fixture: &Fixture) -> Result<()> {
+async fn large_apply_is_one_transaction_or_is_refused(fixture: &Fixture) -> Result<()> {
     let store = Store::of(fixture);
-    let names: Vec<_> = (0..130).map(|number| format!("app/{number}.txt")).collect();
+    let names: Vec<_> = (0..4200)
+        .map(|number| format!("app/{number}.txt"))
+        .collect();
+    let spread: Vec<_> = (0..50).map(|number| format!("app{number}/a.txt")).collect();
     let large = "x".repeat(300_000);
-    let files = |count: usize, text| {
-        names[..count]
-            .iter()
-            .map(|name| (name.as_str(), text))
-            .collect::<Vec<_>>()
-    };
 
     for (files, limit) in [
-        (files(130, "a"), "the limit is 128"),
-        (files(124, "a"), "the limit is 128"),
-        (files(3, &large), "the limit is 1572864"),
+        (with_text(&spread, "a"), "limit of 128 operations"),
+        (with_text(&names, "a"), "limit of 128 operations"),
+        (with_text(&names[..3], &large), "the limit is 1572864"),
     ] {
         check_refused(store.apply("shop", &files).await, limit)?;
     }
@@ -397,12 +399,26 @@ async fn hundred_documents_are_one_transaction(fixture: &Fixture) -> Result<()> 
     ensure!(matches!(absent, Err(Error::Absent { .. })), "{absent:?}");
 
     let application = AppName::new(fixture.namespace(), "app")?;
-    store.apply("shop", &files(100, "a")).await?;
+    store.apply("shop", &with_text(&names[..150], "a")).await?;
     let prefix = format!("/config/v1/{}/app/", fixture.namespace());
     let stored = fixture.kv.range(request::get_prefix(prefix)).await?.kvs;
     let revisions: Vec<_> = stored.iter().map(|kv| kv.view().mod_revision).collect();
-    ensure!(revisions == [revisions[0]; 100], "{revisions:?}");
+    ensure!(revisions == [revisions[0]; 150], "{revisions:?}");
 
+    // A large apply has other conditions than a small one.
+    let files = store.files(&with_text(&names[40..150], "a"));
+    let prune = store.request("shop", Goal::Files(files));
+    let plan = store.center.plan(&prune).await?;
+    store
+        .center
+        .delete(&store.name("app/7.txt"), ExpectedVersion::Any)
+        .await?;
+    check_refused(
+        store.center.commit(&prune, plan).await,
+        "app/7.txt was deleted",
+    )?;
+
+    store.put("app/7.txt", "a").await?;
     store.run("shop", Goal::Undo).await?;
     ensure!(store.center.documents(&application).await?.0.is_empty());
     Ok(())

@@ -116,7 +116,7 @@ impl ConfigCenter {
             && old.is_none_or(|old| old.publication != new.publication)
         {
             return Ok(Some(format!(
-                "{} has applied the folder {folder}",
+                "the folder {folder} was applied by {}",
                 new.author
             )));
         }
@@ -150,13 +150,13 @@ impl ConfigCenter {
             // A program that deletes the key itself leaves the metadata behind.
             let deletion = deletions.first().filter(|_| stored.meta.is_none());
             let author = deletion.map_or_else(|| stored.shown_author(), |last| last.shown_author());
-            return Ok(format!("{author} has deleted {document}"));
+            return Ok(format!("{document} was deleted by {author}"));
         }
 
         let author = stored.shown_author();
         Ok(match stored.version() {
-            0 => format!("{author} has changed {document}"),
-            version => format!("{author} has published version {version} of {document}"),
+            0 => format!("{document} was changed by {author}"),
+            version => format!("version {version} of {document} was published by {author}"),
         })
     }
 }

@@ -18,7 +18,8 @@
 //! | `state` | reads the documents and the records at one revision |
 //! | `compare` | the edits that bring the store to the files |
 //! | `undo` | the edits that revert the last apply |
-//! | `plan` | checks the edits, and builds their transaction |
+//! | `plan` | checks the edits, and adds the records |
+//! | `transaction` | fits them into the limits of one transaction |
 //! | `commit` | sends the transaction, and finds out who was faster |
 
 mod apply;
@@ -28,6 +29,7 @@ mod empty_store;
 mod plan;
 mod record;
 mod state;
+mod transaction;
 mod undo;
 
 pub use apply::{Apply, ApplyError, Files, FolderDocument, Goal};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use catena_client::{
-    pb::{RequestOp, TxnRequest, request_op::Request},
+    pb::{RequestOp, TxnRequest},
     request::{self, Operation},
 };
 
@@ -13,26 +13,16 @@ use super::{
     compare::compare,
     record::{Claims, Earlier, LastApply, Step, claims_of, records_prefix, set_claims},
     state::State,
+    transaction::{add_conditions, check_early, transaction},
 };
 use crate::{
     ConfigCenter, DocumentName, DocumentVersion, Error,
     center::{
         authors,
-        conditions::Conditions,
         edit::{Edit, Publication, Update, Write},
     },
     documents::{KeyKind, check_name, publication_of_apply, sha256},
 };
-
-/// The most conditions, and the most operations, that etcd accepts in a transaction by default. A nested
-/// transaction may have as many operations as the outer one leaves unused.
-const OPERATIONS_MAX: usize = 128;
-
-/// The largest request that etcd accepts by default.
-const REQUEST_BYTES_MAX: usize = 1536 * 1024;
-
-/// An upper bound for what an operation or a condition adds to its keys and its value.
-const OVERHEAD_BYTES: usize = 32;
 
 /// The changes that an apply needs, before they are checked.
 #[derive(Default)]
@@ -112,9 +102,8 @@ impl ConfigCenter {
                 format!("undo of apply {last_number} of {folder}"),
             ),
         };
-        // The checks of a change that cannot fit could take long.
         if apply.context.has_store {
-            check_operations(intent.edits.len())?;
+            check_early(&intent.edits)?;
         }
 
         let comment = match apply.comment.as_str() {
@@ -133,21 +122,24 @@ impl ConfigCenter {
         let changes: Vec<_> = pairs()
             .map(|(edit, write)| PlannedChange::of(edit, write))
             .collect();
-        let mut groups: Vec<_> = pairs()
-            .map(|(edit, write)| operations_of(edit, write))
+        let mut operations: Vec<_> = pairs()
+            .flat_map(|(edit, write)| operations_of(edit, write))
             .collect();
         let mut conditions = prepared.conditions;
-        for (edit, write) in intent.edits.iter().zip(&prepared.writes) {
-            add_conditions(&mut conditions, edit, write, state.revision);
-        }
+        add_conditions(
+            &mut conditions,
+            &intent.edits,
+            &prepared.writes,
+            state.revision,
+        );
         conditions.add_prefix(records_prefix(&apply.namespace), state.revision);
-        groups.extend(self.record_writes(apply, &state, &intent, &publication)?);
+        operations.extend(self.record_writes(apply, &state, &intent, &publication)?);
 
         // Without the store, every document counts as changed, so the size says nothing.
-        let txn = if groups.is_empty() || !apply.context.has_store {
+        let txn = if operations.is_empty() || !apply.context.has_store {
             None
         } else {
-            Some(transaction(conditions, groups)?)
+            Some(transaction(conditions, operations)?)
         };
         Ok(Plan {
             title,
@@ -162,14 +154,14 @@ impl ConfigCenter {
         })
     }
 
-    /// One group of operations for each record that changes.
+    /// One operation for each record that changes.
     fn record_writes(
         &self,
         apply: &Apply,
         state: &State,
         intent: &Intent,
         publication: &str,
-    ) -> Result<Vec<Vec<RequestOp>>, Error> {
+    ) -> Result<Vec<RequestOp>, Error> {
         let mut records = state.records.clone();
         set_claims(&mut records, &intent.claims);
         if intent.edits.is_empty() && records == state.records {
@@ -193,7 +185,7 @@ impl ConfigCenter {
             let key = records_prefix(&apply.namespace) + folder;
             // Cannot fail: a record has only strings and numbers.
             let value = serde_json::to_vec(record).map_err(|_never| Error::Closed)?;
-            Ok(vec![request::put(key, value).op()])
+            Ok(request::put(key, value).op())
         });
         writes.collect()
     }
@@ -328,78 +320,4 @@ fn awaited(
         ))
     });
     versions.collect()
-}
-
-/// Requires that what an edit replaces is unchanged. The conditions on prefixes see every write, and are shared
-/// by the edits of an application. One condition on a key sees a deletion.
-fn add_conditions(conditions: &mut Conditions, edit: &Edit, write: &Write, read_at: i64) {
-    let Edit { name, stored, .. } = edit;
-    conditions.add_prefix(name.app().prefix(KeyKind::Document), read_at);
-    conditions.add_prefix(name.app().prefix(KeyKind::Schema), read_at);
-    match (&stored.content, &write.entry) {
-        (Some(content), _) => conditions.add_key(name.key(KeyKind::Document), content.mod_revision),
-        // The history has this version if the document is published and deleted in the meantime.
-        (None, Some(entry)) => conditions.add_key(name.history_key(entry.meta.version), 0),
-        (None, None) => {}
-    }
-}
-
-fn transaction(
-    conditions: Conditions,
-    groups: Vec<Vec<RequestOp>>,
-) -> Result<TxnRequest, ApplyError> {
-    let compare = conditions.into_compares();
-    let compare_bytes = compare
-        .iter()
-        .map(|compare| compare.key.len() + compare.range_end.len());
-    let sizes = groups
-        .iter()
-        .flatten()
-        .map(size_of_operation)
-        .chain(compare_bytes);
-    let bytes: usize = sizes.map(|size| size + OVERHEAD_BYTES).sum();
-    if bytes > REQUEST_BYTES_MAX {
-        return Err(ApplyError::TooLarge(format!(
-            "with the copies for the history, it has {bytes} bytes, and the limit is {REQUEST_BYTES_MAX}"
-        )));
-    }
-
-    let success = if groups.iter().map(Vec::len).sum::<usize>() <= OPERATIONS_MAX {
-        check_operations(compare.len())?;
-        groups.into_iter().flatten().collect()
-    } else {
-        let largest = groups.iter().map(Vec::len).max().unwrap_or_default();
-        check_operations(compare.len().max(groups.len()) + largest)?;
-        groups.into_iter().map(nested).collect()
-    };
-    Ok(TxnRequest {
-        compare,
-        success,
-        failure: Vec::new(),
-    })
-}
-
-fn nested(success: Vec<RequestOp>) -> RequestOp {
-    let txn = TxnRequest {
-        success,
-        ..TxnRequest::default()
-    };
-    txn.op()
-}
-
-fn check_operations(count: usize) -> Result<(), ApplyError> {
-    if count <= OPERATIONS_MAX {
-        return Ok(());
-    }
-    Err(ApplyError::TooLarge(format!(
-        "it needs at least {count} operations, and the limit is {OPERATIONS_MAX}, which is about 100 changed documents"
-    )))
-}
-
-fn size_of_operation(operation: &RequestOp) -> usize {
-    match &operation.request {
-        Some(Request::RequestPut(put)) => put.key.len() + put.value.len(),
-        Some(Request::RequestDeleteRange(delete)) => delete.key.len() + delete.range_end.len(),
-        Some(Request::RequestRange(_) | Request::RequestTxn(_)) | None => 0,
-    }
 }
