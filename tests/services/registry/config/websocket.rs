@@ -262,7 +262,7 @@ async fn client_that_reads_nothing_is_disconnected(fixture: &Fixture) -> Result<
         );
 
         let change = Change {
-            content: "a = 1".into(),
+            content: format!("a = {messages}").into(),
             comment: LETTER.to_string().repeat(COMMENT_BYTES),
             ..Change::default()
         };
