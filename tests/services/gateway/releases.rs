@@ -257,6 +257,8 @@ async fn gateway_restarts_without_the_store_and_then_follows_a_restored_one() {
     copy(&data, &backup);
     site.store.start_all().await.unwrap();
 
+    // An instance that is still starting would be cached as such.
+    site.wait_for_instances("up, weight").await;
     site.publish(&json!([news("after the backup"), {"path": "/api/{*rest}", "service": "api"}]));
     // The gateway saves the instances of a service that it has never called.
     let cache = format!("state/gateway-default-{}.cache", site.port);
