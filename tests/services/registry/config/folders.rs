@@ -44,8 +44,8 @@ impl<'a> Store<'a> {
     }
 
     fn name(&self, document: &str) -> DocumentName {
-        let (application, doc) = document.split_once('/').unwrap();
-        DocumentName::new(self.fixture.namespace(), application, doc).unwrap()
+        let (application, doc) = document.split_once('/').expect("APPLICATION/DOCUMENT");
+        DocumentName::new(self.fixture.namespace(), application, doc).expect("a valid name")
     }
 
     /// The files of a folder, which is pruned.
@@ -119,8 +119,9 @@ impl<'a> Store<'a> {
         }
         let texts = found
             .iter()
-            .map(|(path, bytes)| (path.as_str(), str::from_utf8(bytes).unwrap()));
-        ensure!(texts.eq(expected.iter().copied()), "{found:?}");
+            .map(|(path, bytes)| (path.as_str(), &bytes[..]));
+        let expected = expected.iter().map(|(path, text)| (*path, text.as_bytes()));
+        ensure!(texts.eq(expected), "{found:?}");
         Ok(())
     }
 }
