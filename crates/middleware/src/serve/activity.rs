@@ -16,10 +16,9 @@ use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use http::{Response, StatusCode, Version};
 use http_body::{Frame, SizeHint};
-use hyper::body::Incoming;
 use tokio::time::{Instant, sleep};
 
-use super::CloseSignal;
+use super::{CloseSignal, linger::RequestBody};
 
 /// The body of an HTTP/1 response is not read further while this many of its bytes wait for the client.
 /// hyper alone would collect as many bytes as the largest head of a request has.
@@ -95,6 +94,10 @@ impl Activity {
         self.is_busy.store(is_busy, Ordering::Relaxed);
     }
 
+    pub(super) fn is_writing(&self) -> bool {
+        self.is_writing.load(Ordering::Relaxed)
+    }
+
     pub(super) fn set_writing(&self, is_writing: bool) {
         self.is_writing.store(is_writing, Ordering::Relaxed);
     }
@@ -111,7 +114,7 @@ impl Activity {
     pub(super) fn is_between_requests(&self) -> bool {
         !self.is_responding()
             && !self.is_reading_head()
-            && !self.is_writing.load(Ordering::Relaxed)
+            && !self.is_writing()
             && !self.has_unread_body()
     }
 
@@ -120,7 +123,7 @@ impl Activity {
     }
 
     /// Counts the body of an HTTP/1 request as unread until its end.
-    pub(super) fn track_body(self: &Arc<Self>, body: Incoming) -> CountedBody {
+    pub(super) fn track_body<B>(self: &Arc<Self>, body: B) -> CountedBody<B> {
         let number = self.bodies.fetch_add(1, Ordering::Relaxed) + 1;
         CountedBody {
             body,
@@ -240,13 +243,13 @@ impl Drop for ActiveRequest {
     }
 }
 
-pub(super) struct CountedBody {
-    body: Incoming,
+pub(super) struct CountedBody<B> {
+    body: B,
     number: u64,
     activity: Arc<Activity>,
 }
 
-impl http_body::Body for CountedBody {
+impl<B: RequestBody> http_body::Body for CountedBody<B> {
     type Data = Bytes;
     type Error = hyper::Error;
 

@@ -34,6 +34,7 @@ use super::{
     linger::{LingeringBody, discards_body},
     timed_stream::TimedStream,
     unread_body::UnreadBody,
+    upload::UploadBody,
     write_timeout::WriteTimeout,
 };
 use crate::{future::boxed, observe::Peer, protocol::Protocol};
@@ -116,11 +117,15 @@ pub(super) async fn serve_connection<S>(
 
         let has_body = !request.body().is_end_stream();
         let discards = has_body && discards_body(&request);
-        let mut request = match version {
-            _ if !has_body => request.map(|_empty| Body::empty()),
-            Version::HTTP_2 => request.map(|body| LingeringBody::wrap(body, discards)),
-            _ => request.map(|body| LingeringBody::wrap(activity.track_body(body), discards)),
-        };
+        let upload = request.extensions_mut().remove::<UploadBody>();
+        let mut request = request.map(|body| match upload {
+            _ if !has_body => Body::empty(),
+            _ if version == Version::HTTP_2 => LingeringBody::wrap(body, discards),
+            Some(upload) => {
+                LingeringBody::wrap(activity.track_body(upload.read_from(body)), discards)
+            }
+            None => LingeringBody::wrap(activity.track_body(body), discards),
+        });
         request.extensions_mut().insert(Peer(peer));
 
         if let Some(over_tls) = over_tls {

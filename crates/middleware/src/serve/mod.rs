@@ -30,6 +30,7 @@ mod threads;
 mod timed_stream;
 mod tls;
 mod unread_body;
+mod upload;
 mod write_timeout;
 
 pub use close_signal::CloseSignal;

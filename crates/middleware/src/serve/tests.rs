@@ -5,16 +5,17 @@ use std::{convert::Infallible, io, time::Duration};
 use axum::body::Body;
 use bytes::Bytes;
 use catena_util::task::spawn;
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, future::join_all, stream};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     sync::oneshot,
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tower::service_fn;
 
@@ -273,6 +274,108 @@ async fn a_body_that_arrives_after_its_response_is_no_request() {
 
     let received = bodies.recv().await.unwrap().collect().await;
     assert_eq!(received.unwrap().to_bytes(), body);
+}
+
+/// During the pauses of these uploads, hyper gives the connection back.
+#[tokio::test]
+async fn stalled_uploads_arrive_whole_and_end_where_their_length_says() {
+    // The body is read by the connection's task or by another, before or during the response.
+    let service = service_fn(async |request: Request<Body>| {
+        let (head, body) = request.into_parts();
+        let collected = async { Body::from(body.collect().await.unwrap().to_bytes()) };
+        let body = match head.uri.path() {
+            "/here" => collected.await,
+            "/elsewhere" => spawn(collected).await.unwrap(),
+            "/later" => {
+                let collected = spawn(collected);
+                sleep(Duration::from_millis(40)).await;
+                let parts = stream::once(collected).flat_map(|it| it.unwrap().into_data_stream());
+                Body::from_stream(parts)
+            }
+            path => panic!("{path} is in a body"),
+        };
+        Ok::<_, Infallible>(Response::new(body))
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let limits = ConnectionLimits::HTTP;
+    let server = serve_on(Threads::PerCore, listener, service, limits, None).unwrap();
+
+    let upload = async |seed| {
+        let mut random = StdRng::seed_from_u64(seed);
+        let (mut sent, mut bodies) = (String::new(), Vec::new());
+        for (number, connection) in ["keep-alive", "keep-alive", "close"].iter().enumerate() {
+            let path = ["/here", "/elsewhere", "/later"]
+                .choose(&mut random)
+                .unwrap();
+            let lines = 0..random.random_range(300..2000);
+            let body: String = lines
+                .map(|line| format!("\r\nGET /{number}/{line} HTTP/1.1\r\n\r\n"))
+                .collect();
+            let length = body.len();
+            sent += &format!(
+                "PUT {path} HTTP/1.1\r\nconnection: {connection}\r\ncontent-length: {length}\r\n\r\n{body}"
+            );
+            bodies.push(body);
+        }
+
+        let mut client = TcpStream::connect(server.address()).await.unwrap();
+        let (mut reader, mut writer) = client.split();
+        let writing = async {
+            let mut rest = sent.as_bytes();
+            while !rest.is_empty() {
+                let length = random.random_range(1..20_000).min(rest.len());
+                writer
+                    .write_all(rest.split_off(..length).unwrap())
+                    .await
+                    .unwrap();
+                sleep(Duration::from_millis(random.random_range(0..40))).await;
+            }
+        };
+        let mut received = String::new();
+        let ((), read) = tokio::join!(writing, reader.read_to_string(&mut received));
+        read.unwrap();
+
+        let responses: Vec<_> = received.split("HTTP/1.1 200 OK").skip(1).collect();
+        assert_eq!(responses.len(), bodies.len(), "seed {seed}");
+        for (response, body) in responses.iter().zip(&bodies) {
+            assert!(response.contains(body), "seed {seed}");
+        }
+    };
+    timeout(STEP_TIMEOUT, join_all((0..30).map(upload)))
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn stalled_upload_outlives_the_stop_of_its_server_but_not_its_client() {
+    for client_stays in [true, false] {
+        let (sender, mut bodies) = tokio::sync::mpsc::channel(1);
+        let service = service_fn(move |request: Request<Body>| {
+            let (finish, finished) = oneshot::channel::<()>();
+            sender.try_send((request.into_body(), finish)).unwrap();
+            finished.map(|_| Ok::<_, Infallible>(Response::new(Body::empty())))
+        });
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let limits = ConnectionLimits::HTTP;
+        let server = serve_on(Threads::PerCore, listener, service, limits, None).unwrap();
+
+        let mut client = TcpStream::connect(server.address()).await.unwrap();
+        let head = b"PUT / HTTP/1.1\r\ncontent-length: 20001\r\n\r\nx";
+        client.write_all(head).await.unwrap();
+        let (body, finish) = bodies.recv().await.unwrap();
+        let reading = spawn(async move { (body.collect().await, finish).0.is_ok() });
+        sleep(Duration::from_millis(100)).await;
+        server.stop_accepting();
+        sleep(Duration::from_millis(100)).await;
+
+        if client_stays {
+            let response = exchange(&mut client, &[0; 20_000]).await.unwrap();
+            assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        }
+        drop(client);
+        let is_complete = timeout(STEP_TIMEOUT, reading).await.unwrap().unwrap();
+        assert_eq!(is_complete, client_stays);
+    }
 }
 
 /// Sends `cancelled` requests with their resets and then one more, all in one write. Returns whether the

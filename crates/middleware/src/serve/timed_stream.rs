@@ -126,7 +126,7 @@ impl TimedStream {
         self.preface.is_http2()
     }
 
-    /// Takes back what hyper has read and not used, between two requests.
+    /// Takes back what hyper has read and not used. It begins with the head of a request.
     pub(super) fn put_back(&mut self, bytes: &[u8]) {
         let mut unread = [bytes, &self.unread].concat();
         // Some clients send an empty line after a body (RFC 9112, section 2.2).
