@@ -56,20 +56,17 @@ impl HttpBody for GzipBody {
         } else {
             Some(Frame::data(mem::take(&mut body.first)))
         };
-        let mut encoder = body.encoder.take().unwrap_or_else(Encoder::new);
+        let encoder = body.encoder.take().unwrap_or_else(Encoder::new);
         let compressed = match frame.as_ref().and_then(Frame::data_ref) {
             Some(last) if body.source.is_end_stream() => {
                 body.has_ended = true;
-                encoder.write(last).and_then(|()| encoder.finish())
+                encoder.finish(last)
             }
-            Some(data) => {
-                encoder.write(data).map_err(Error::new)?;
-                body.encoder.insert(encoder).flush()
-            }
+            Some(data) => body.encoder.insert(encoder).part(data),
             None => {
                 body.has_ended = true;
                 body.trailers = frame;
-                encoder.finish()
+                encoder.finish(&[])
             }
         };
         Poll::Ready(Some(Ok(Frame::data(

@@ -1,11 +1,8 @@
 //! [`Compression`]: decides which responses are compressed.
 
-use std::{
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use axum::{
@@ -13,6 +10,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
+use flate2::CompressError;
 use futures_util::future::poll_immediate;
 use http::{HeaderMap, HeaderValue, header};
 use http_body_util::BodyExt;
@@ -143,15 +141,16 @@ fn length(response: &Response) -> Option<u64> {
     response.body().size_hint().exact().or_else(declared)
 }
 
-async fn gzip(bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let mut encoder = Encoder::new();
-    for chunk in bytes.chunks(CHUNK_BYTES) {
-        encoder.write(chunk)?;
-        if chunk.len() == CHUNK_BYTES {
-            yield_now().await;
-        }
+async fn gzip(mut bytes: &[u8]) -> Result<Vec<u8>, CompressError> {
+    let (mut encoder, mut parts) = (Encoder::new(), Vec::new());
+    while bytes.len() > CHUNK_BYTES {
+        let (chunk, rest) = bytes.split_at(CHUNK_BYTES);
+        parts.extend(encoder.part(chunk)?);
+        bytes = rest;
+        yield_now().await;
     }
-    encoder.finish()
+    parts.extend(encoder.finish(bytes)?);
+    Ok(parts)
 }
 
 /// Whether a response is a text of a suitable size that is not compressed yet.
@@ -219,7 +218,7 @@ pub fn accepts_gzip(headers: &HeaderMap) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read;
+    use std::io::{self, Read};
 
     use axum::body::to_bytes;
     use flate2::read::GzDecoder;
