@@ -128,15 +128,7 @@ impl Shared {
 
     /// Waits until the leader changes, for at most `limit`.
     pub(crate) async fn wait_for_leader_change(&self, limit: Duration) {
-        let mut leadership = self.leadership.clone();
-        leadership.mark_unchanged();
-        let change = async {
-            // Consensus has ended. Returning at once would let a retry loop occupy the thread that must
-            // stop the member.
-            if leadership.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        };
+        let change = next_change(self.leadership.clone());
         let _changed_or_late = timeout(self.runtime.clock.as_ref(), limit, change).await;
     }
 
@@ -259,5 +251,28 @@ impl Shared {
             true => Err(NetError::Refused(method::removed_refusal(from))),
             false => Ok(()),
         }
+    }
+}
+
+/// Never completes once consensus has ended. A retry loop would otherwise occupy the thread that must stop
+/// the member.
+async fn next_change<T>(mut receiver: watch::Receiver<T>) {
+    receiver.mark_unchanged();
+    if receiver.changed().await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn end_of_consensus_is_no_change_of_leader() {
+        let (sender, receiver) = watch::channel(1);
+        drop(sender);
+        assert!(next_change(receiver).now_or_never().is_none(), "it spins");
     }
 }
