@@ -9,7 +9,8 @@ use std::{
 use catena_auth::{Access, AccessRules, AuthSettings, Authenticator};
 use catena_client::Kv;
 use catena_config::{
-    Config, ConfigOptions, Keyring, Outcome, Reader, Status, StoreOptions, WatchedValue,
+    Companion, Config, ConfigOptions, Identity, Keyring, Outcome, Reader, Report, Status,
+    StoreOptions, StoreState, WatchedValue,
 };
 use catena_middleware::path::holes::UnknownRoutes;
 use catena_util::task::spawn;
@@ -114,8 +115,10 @@ impl Settings {
 pub(crate) struct Authentication {
     pub(crate) source: AuthSource,
     pub(crate) authenticator: Authenticator,
-    /// Keeps the settings up to date, once a service has started.
-    config: OnceCell<Config>,
+    /// Keeps the settings up to date once a service has started, and the identity with which it does so.
+    config: OnceCell<(Config, Identity)>,
+    /// The status of the gateway's configuration, if that follows the documents too.
+    gateway_status: watch::Sender<Status>,
     /// The access rules in effect.
     rules: RulesSender,
 }
@@ -128,6 +131,7 @@ impl Authentication {
             source,
             authenticator,
             config: OnceCell::new(),
+            gateway_status: watch::Sender::default(),
             rules: RulesSender::default(),
         }
     }
@@ -166,10 +170,10 @@ impl App {
 
         let started = authentication.config.get_or_try_init(async || {
             let keys = self.inner.settings.keyring.clone();
-            let options = authentication
-                .source
-                .config_options(self.auth_documents(instance), keys);
-            let config = Config::open(options).await?;
+            let mut store = self.auth_documents(instance);
+            let (identity, reported) = (store.identity.clone(), watch::Sender::default());
+            store.reported_status = Some(reported.subscribe());
+            let config = Config::open(authentication.source.config_options(store, keys)).await?;
             let top_level: WatchedValue<TopLevel> = match &authentication.source {
                 AuthSource::File(path) => {
                     let path = path.clone();
@@ -201,11 +205,29 @@ impl App {
             warn_of_misplaced_keys(&top_level.load());
             spawn(applier.follow(settings));
             spawn(follow_top_level(top_level));
-            Ok::<_, StartError>(config)
+            let of_gateway = authentication.gateway_status.subscribe();
+            spawn(report_when_agreed(config.status(), of_gateway, reported));
+            Ok::<_, StartError>((config, identity))
         });
 
         started.await?;
         Ok(())
+    }
+
+    /// With `--auth store`, lets the gateway follow the documents of `auth` together with its routes. Returns
+    /// where it must report the status of its configuration.
+    pub(crate) fn add_auth_documents(
+        &self,
+        store: &mut StoreOptions,
+    ) -> Option<watch::Sender<Status>> {
+        let authentication = self.inner.authentication.as_ref();
+        let authentication = authentication.filter(|it| it.source == AuthSource::Store)?;
+        let (_, identity) = authentication.config.get()?;
+        store.companion = Some(Companion {
+            app: APPLICATION.to_owned(),
+            identity: identity.clone(),
+        });
+        Some(authentication.gateway_status.clone())
     }
 
     fn auth_documents(&self, instance: &str) -> StoreOptions {
@@ -215,6 +237,37 @@ impl App {
             .with_optional_store();
         store.last_good = settings.cache_file_for(APPLICATION);
         store
+    }
+}
+
+/// Reports a version of the documents when the gateway of this process has it too, with its rejections.
+async fn report_when_agreed(
+    mut own: watch::Receiver<Status>,
+    mut of_gateway: watch::Receiver<Status>,
+    reported: watch::Sender<Status>,
+) {
+    let of_auth = |status: &Status| -> Report {
+        let mut report = status.report.clone();
+        report.retain(|(_, name), _| name.split('/').next() == Some(APPLICATION));
+        report
+    };
+    let versions =
+        |report: &Report| Vec::from_iter(report.iter().map(|(id, it)| (id.clone(), it.version)));
+
+    loop {
+        let mut status = own.borrow_and_update().clone();
+        let gateway = of_gateway.borrow_and_update().clone();
+        let mut states = of_auth(&gateway);
+        if gateway.store == StoreState::None || versions(&states) == versions(&of_auth(&status)) {
+            states.retain(|_, state| matches!(state.outcome, Outcome::Rejected(_)));
+            status.report.extend(states);
+            reported.send_replace(status);
+        }
+        tokio::select! {
+            Ok(()) = own.changed() => {}
+            Ok(()) = of_gateway.changed() => {}
+            else => return,
+        }
     }
 }
 

@@ -61,7 +61,9 @@ pub use reasons::{
     TOKEN_MISSING, TOO_MANY_LOGINS,
 };
 #[doc(hidden)]
-pub use requirement::{BuiltInRoute, PublicChallenge, Requirement, RouteReadsToken};
+pub use requirement::{
+    BuiltInRoute, PublicChallenge, Requirement, RouteReadsToken, SettingsOfRoute,
+};
 #[doc(hidden)]
 pub use revival::Revival;
 pub use saved_identity::SavedIdentity;

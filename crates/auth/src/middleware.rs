@@ -19,7 +19,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use crate::{
     AccessRules, AuthSettings, Authenticator, Identity, TOKEN_MISSING,
     identity::PublicRequest,
-    requirement::{BuiltInRoute, Requirement},
+    requirement::{BuiltInRoute, Requirement, SettingsOfRoute},
     revocation,
 };
 
@@ -59,7 +59,9 @@ impl Authenticator {
         let mut requirement = Requirement::default();
         let operations = self.operations();
         self.with_settings(|settings| {
-            requirement.add_grpc_method(path, request, settings, &operations)
+            for settings in [settings, SettingsOfRoute::of(request)] {
+                requirement.add_grpc_method(path, request, settings, &operations);
+            }
         });
         if !requirement.needs_token {
             return Ok(());
@@ -175,6 +177,9 @@ impl AuthMiddleware {
         self.authenticator.with_settings(|settings| {
             requirement.add_request(request, settings, &self.own, &self.common)
         })?;
+        if let settings @ Some(_) = SettingsOfRoute::of(request) {
+            requirement.add_request(request, settings, &self.own, &self.common)?;
+        }
         if !requirement.needs_token {
             return Ok(None);
         }

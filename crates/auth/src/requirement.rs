@@ -6,7 +6,10 @@
 //! rule that matches one of Catena's own endpoints. So do the rules in the settings that the deciding rule
 //! overlaps only in part, and those for other paths of the same file.
 
-use std::fmt::{self, Display};
+use std::{
+    fmt::{self, Display},
+    sync::Arc,
+};
 
 use catena_middleware::{
     Error, Result,
@@ -45,6 +48,19 @@ pub struct RouteReadsToken;
 /// The extension of a request to which no rule applies, such as the challenge of a CA.
 #[derive(Clone, Copy, Debug)]
 pub struct PublicChallenge;
+
+/// The extension of a request with the settings that were published together with its route.
+///
+/// A gateway gets its routes and its [`Authenticator`](crate::Authenticator)'s settings at slightly
+/// different times. A request must satisfy both versions, so no route is ever served without its rules.
+#[derive(Clone, Debug)]
+pub struct SettingsOfRoute(pub Arc<AuthSettings>);
+
+impl SettingsOfRoute {
+    pub(crate) fn of<B>(request: &Request<B>) -> Option<&AuthSettings> {
+        request.extensions().get().map(|Self(settings)| &**settings)
+    }
+}
 
 /// The rules for one request.
 struct Rules<'a, B> {

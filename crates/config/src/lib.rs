@@ -69,6 +69,8 @@ pub use error::{Error, Result, Violation};
 #[doc(hidden)]
 pub use listener::NACOS_LISTENER;
 pub use listener::{ListenerOutcome, ListenerState};
+#[doc(hidden)]
+pub use options::Companion;
 pub use options::{ConfigOptions, StoreOptions, environment};
 pub use seal::{Keyring, SealError};
 pub use status::{Status, StoreState};

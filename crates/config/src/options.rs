@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    AppName, Identity, Keyring, Result, Status, listener::ListenerReporter, sources::Scope,
+    AppName, Identity, Keyring, Layer, Result, Status, listener::ListenerReporter, sources::Scope,
 };
 
 /// The sources of a configuration. Each is optional.
@@ -68,6 +68,20 @@ pub struct StoreOptions {
     /// [`Config::status`](crate::Config::status) when it has done so.
     #[doc(hidden)]
     pub reported_status: Option<watch::Receiver<Status>>,
+    /// Another application whose documents take effect together with those of this one.
+    #[doc(hidden)]
+    pub companion: Option<Companion>,
+}
+
+/// An application that is followed beside that of the process. Its documents are not merged with the
+/// process's own: a parser reads them with [`Reader::get_of_companion`](crate::Reader::get_of_companion).
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Companion {
+    /// Its name.
+    pub app: String,
+    /// Decides which of its gray rules apply.
+    pub identity: Identity,
 }
 
 impl StoreOptions {
@@ -89,6 +103,7 @@ impl StoreOptions {
             is_listed: true,
             listener_ttl: Duration::from_secs(10),
             reported_status: None,
+            companion: None,
         }
     }
 
@@ -126,10 +141,16 @@ impl StoreOptions {
 
     /// The applications whose documents the process uses, weakest first.
     pub(crate) fn scope(&self) -> Result<Scope> {
-        Ok(Scope {
+        let mut scope = Scope {
             identity: self.identity.clone(),
+            companion: self.companion.clone(),
             ..Scope::new(&self.ns, &self.app, self.profile.as_deref())?
-        })
+        };
+        if let Some(companion) = &self.companion {
+            let app = AppName::new(&self.ns, &companion.app)?;
+            scope.apps.push((Layer::App, app));
+        }
+        Ok(scope)
     }
 
     /// The task that reports applied versions to the store.

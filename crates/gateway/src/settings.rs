@@ -380,6 +380,7 @@ fn nacos_address(text: &str) -> Result<String, String> {
 
 pub(crate) fn route_options(settings: &ModuleSettings) -> RouteOptions {
     RouteOptions {
+        auth: None,
         folders: settings.get(&FOLDERS),
         request_timeout: Some(settings.get(&REQUEST_TIMEOUT)),
         response_timeout: settings.get(&RESPONSE_TIMEOUT),

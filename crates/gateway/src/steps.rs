@@ -86,6 +86,9 @@ pub(crate) fn choose_route(
     if let Some(policies) = &routes.policies {
         request.extensions_mut().insert(policies.clone());
     }
+    if let Some(auth) = &routes.auth {
+        request.extensions_mut().insert(auth.clone());
+    }
     if let Some(rules) = routing.find_challenge(request) {
         return Ok(Some(rules));
     }

@@ -233,8 +233,11 @@ impl Context<'_> {
 
         let log_levels = self.host.log_levels.clone();
         service.before_serving = Some(Box::new(move |running| {
-            let reported = watch::Sender::default();
             let mut store = app.documents_of(module.name(), running.id());
+            let with_auth = module
+                .is_entry_point()
+                .then(|| app.add_auth_documents(&mut store));
+            let reported = with_auth.flatten().unwrap_or_default();
             store.reported_status = Some(reported.subscribe());
             let options = ConfigOptions {
                 store: Some(store),

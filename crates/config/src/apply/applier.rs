@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use serde_json::Value;
 
 use super::{
-    DocumentState, Fallbacks, Outcome, Report, Warning,
+    DocumentState, Fallbacks, Outcome, Report, Snapshot, Warning,
     selection::Selection,
     ties::Ties,
     watched_value::{AnyWatchedValue, PreparedUpdate, SharedValue},
@@ -28,12 +28,6 @@ use crate::{
 /// The maximum number of watched values in one process.
 const WATCHED_VALUES_MAX: usize = 4096;
 
-/// The documents in effect, and the tree that they merge to.
-pub(crate) struct Snapshot {
-    pub(crate) documents: DocumentSet,
-    pub(crate) tree: Value,
-}
-
 type Notification = Box<dyn FnOnce() + Send>;
 
 type Documents = BTreeMap<DocumentId, Arc<Document>>;
@@ -49,6 +43,8 @@ pub(crate) struct Startup {
     pub(crate) is_store_optional: bool,
     /// Whether the store's documents are missing, because it has not answered.
     pub(crate) is_store_unread: bool,
+    /// The name of the [`Companion`](crate::Companion).
+    pub(crate) companion: Option<String>,
 }
 
 /// Applies updates to a configuration, or rejects them.
@@ -63,6 +59,7 @@ pub(crate) struct Applier {
     /// Freed once the configuration is confirmed.
     fallbacks: Fallbacks,
     ties: Ties,
+    companion: Option<String>,
     is_store_optional: bool,
     is_store_unread: bool,
     /// Whether the process is known to work with the store's documents.
@@ -107,10 +104,6 @@ impl Applier {
             history.or_insert_with(History::unknown);
         }
 
-        let empty = Snapshot {
-            documents: DocumentSet::default(),
-            tree: Value::Null,
-        };
         let restart_path = |path| RestartPath {
             path,
             value: None,
@@ -119,11 +112,12 @@ impl Applier {
 
         let mut applier = Self {
             rejections: BTreeMap::new(),
-            current: Arc::new(ArcSwap::from_pointee(empty)),
+            current: Arc::default(),
             watched: Vec::new(),
             unsealer: startup.unsealer,
             fallbacks: startup.fallbacks,
             ties: Ties::default(),
+            companion: startup.companion,
             is_store_optional: startup.is_store_optional,
             is_store_unread: startup.is_store_unread,
             is_confirmed: false,
@@ -361,7 +355,7 @@ impl Applier {
     /// Whether this version of a document is in effect.
     pub(crate) fn is_in_effect(&self, document: &Document) -> bool {
         let current = self.current.load();
-        let applied = current.documents.0.get(&document.id);
+        let applied = current.document(&document.id);
         applied.is_some_and(|parsed| *parsed.document == *document)
     }
 
@@ -370,10 +364,8 @@ impl Applier {
         if !self.is_confirmed || self.problem().is_some() {
             return None;
         }
-        let current = self.current.load();
-        let stored = current.documents.0.iter();
-        let stored = stored.filter(|(id, _)| id.layer.is_stored());
-        Some(stored.map(|(_, parsed)| parsed.document.clone()).collect())
+        let applied = self.applied_documents().into_values();
+        Some(applied.filter(|it| it.id.layer.is_stored()).collect())
     }
 
     /// Takes the calls to observers that are due, in order. Run them without a lock on the applier:
@@ -385,11 +377,11 @@ impl Applier {
     /// What happened to each document.
     pub(crate) fn report(&self) -> Report {
         let current = self.current.load();
-        let applied = &current.documents.0;
-        let ids: BTreeSet<_> = applied.keys().chain(self.latest.keys()).collect();
+        let applied = current.all_documents().map(|parsed| &parsed.document.id);
+        let ids: BTreeSet<_> = applied.chain(self.latest.keys()).collect();
 
         let state = |id: &DocumentId| {
-            let in_effect = applied.get(id);
+            let in_effect = current.document(id);
             let version = self.latest.get(id).map_or(0, |document| document.version);
             let non_map = in_effect.and_then(|document| document.non_map.as_ref());
             let path_error = non_map.map(|content| &content.error);
@@ -489,14 +481,7 @@ impl Applier {
             parsed.0.insert(id.clone(), parse(document)?);
         }
 
-        let tree = match self.unsealer.is_dry_run {
-            true => tree::resolve_known(&parsed.merged())?,
-            false => tree::resolve(&parsed.merged())?,
-        };
-        let snapshot = Snapshot {
-            documents: parsed,
-            tree,
-        };
+        let snapshot = Snapshot::new(parsed, self.companion.as_deref(), self.unsealer.is_dry_run)?;
 
         let current = self.current.load();
         let mut updates = Vec::new();
@@ -510,7 +495,7 @@ impl Applier {
     /// since its values would vanish.
     fn parse(&self, document: &Arc<Document>) -> Result<ParsedDocument> {
         let current = self.current.load();
-        let mut applied = current.documents.0.values();
+        let mut applied = current.all_documents();
         let applied = applied.find(|parsed| parsed.document.id.is_same_document(&document.id));
         if let Some(applied) = applied.filter(|parsed| parsed.document == *document) {
             return Ok(applied.clone());
@@ -547,10 +532,10 @@ impl Applier {
         accepts: &dyn Fn(&Snapshot) -> Result<()>,
     ) -> Option<PartialChange> {
         let partial = self.search(base, false, accepts)?;
-        let chosen = &partial.change.snapshot.documents.0;
+        let chosen = &partial.change.snapshot;
         let is_known = |(name, error): &(Arc<str>, Error)| {
             let version = chosen
-                .values()
+                .all_documents()
                 .find(|parsed| parsed.document.id.name == *name);
             match lacks_key(error) {
                 true => version
@@ -626,10 +611,7 @@ impl Applier {
 
     fn applied_documents(&self) -> Documents {
         let current = self.current.load();
-        let applied = current.documents.0.iter();
-        applied
-            .map(|(id, parsed)| (id.clone(), parsed.document.clone()))
-            .collect()
+        by_id(current.all_documents().map(|it| it.document.clone()))
     }
 }
 

@@ -30,16 +30,18 @@ mod plain_text;
 mod reader;
 mod report;
 mod selection;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 mod ties;
 mod updater;
 pub(crate) mod watched_value;
 
-pub(crate) use applier::{Applier, Snapshot, Startup};
+pub(crate) use applier::{Applier, Startup};
 pub(crate) use fallbacks::Fallbacks;
 pub(crate) use reader::Warning;
 pub use reader::{Parser, Reader};
 pub use report::{DocumentState, Outcome, Report};
+pub(crate) use snapshot::Snapshot;
 pub(crate) use updater::Updater;
 pub use watched_value::{InvalidValue, Subscription, WatchedValue};

@@ -61,6 +61,16 @@ impl Reader<'_> {
         self.snapshot.documents.read(&self.snapshot.tree, path)
     }
 
+    /// Like [`get`](Self::get), in the configuration of the [`Companion`](crate::Companion). `None` without one.
+    #[doc(hidden)]
+    pub fn get_of_companion<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>> {
+        let Some(companion) = &self.snapshot.companion else {
+            return Ok(None);
+        };
+        companion.documents.check_path(path)?;
+        companion.documents.read(&companion.tree, path)
+    }
+
     /// The error for the value at a path. It is displayed as `PATH: MESSAGE`.
     pub fn invalid(&self, path: &str, message: impl Into<String>) -> Error {
         Error::explained(path, message.into())
@@ -113,6 +123,7 @@ impl Reader<'_> {
         let known = Snapshot {
             documents: self.snapshot.documents.clone(),
             tree: without_unknown(&self.snapshot.tree),
+            companion: None,
         };
 
         match run(parser, &known) {

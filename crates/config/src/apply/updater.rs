@@ -79,6 +79,7 @@ impl Updater {
                 histories: initial.histories,
                 last_good: initial.last_good.unwrap_or_default().documents,
             },
+            companion: store.and_then(|store| Some(store.companion.as_ref()?.app.clone())),
             restart_paths: options.restart.clone(),
             unsealer: Unsealer {
                 keys: options.keys.clone(),

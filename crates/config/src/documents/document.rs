@@ -24,7 +24,12 @@ impl DocumentId {
 
     /// Whether this is a stored document of the process's application or profile.
     pub(crate) fn is_own(&self) -> bool {
-        self.layer.is_stored() && self.name.split('/').next() != Some(SHARED)
+        self.layer.is_stored() && !self.is_of(SHARED)
+    }
+
+    /// Whether this is a stored document of an application.
+    pub(crate) fn is_of(&self, app: &str) -> bool {
+        self.layer.is_stored() && self.name.split('/').next() == Some(app)
     }
 
     /// Whether both are the same document. A gray rule moves a stored document to another layer.

@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::history::HistoryReader;
 use crate::{
-    AppName, Format, GrayRule, Identity, Layer, Meta, Result, SHARED,
+    AppName, Companion, Format, GrayRule, Identity, Layer, Meta, Result, SHARED,
     documents::{Document, DocumentId, KeyKind},
 };
 
@@ -20,6 +20,8 @@ pub(crate) struct Scope {
     pub(crate) apps: Vec<(Layer, AppName)>,
     /// Decides which gray rules match.
     pub(crate) identity: Identity,
+    /// The last of the applications, if it is a companion.
+    pub(crate) companion: Option<Companion>,
 }
 
 impl Scope {
@@ -36,7 +38,15 @@ impl Scope {
         Ok(Self {
             apps,
             identity: Identity::default(),
+            companion: None,
         })
+    }
+
+    /// The identity for the gray rules of an application, by its index.
+    fn identity_for(&self, app: usize) -> &Identity {
+        let companion = self.companion.as_ref();
+        let companion = companion.filter(|_| app + 1 == self.apps.len());
+        companion.map_or(&self.identity, |companion| &companion.identity)
     }
 
     pub(crate) fn contains(&self, application: &AppName) -> bool {
@@ -284,7 +294,7 @@ impl StoredDocuments {
     pub(crate) fn documents(&self, scope: &Scope) -> Vec<Document> {
         let mut documents = BTreeMap::new();
         for (name, _, _, published) in self.published(scope) {
-            let document = match self.matching_rule(name, &scope.identity) {
+            let document = match self.matching_rule(name, scope) {
                 Some(rule) => Document {
                     id: DocumentId {
                         layer: Layer::Gray,
@@ -308,7 +318,7 @@ impl StoredDocuments {
     /// The documents that gray rules replace for this process.
     pub(crate) fn replaced(&self, scope: &Scope) -> Vec<Document> {
         let all = self.published(scope);
-        let replaced = all.filter(|(name, ..)| self.matching_rule(name, &scope.identity).is_some());
+        let replaced = all.filter(|(name, ..)| self.matching_rule(name, scope).is_some());
         replaced.map(|(.., document)| document).collect()
     }
 
@@ -351,7 +361,8 @@ impl StoredDocuments {
 
     /// The gray rule for this process: of those that match, the one with the highest priority, then
     /// the first by name.
-    fn matching_rule(&self, name: &Name, identity: &Identity) -> Option<&GrayRule> {
+    fn matching_rule(&self, name: &Name, scope: &Scope) -> Option<&GrayRule> {
+        let identity = scope.identity_for(name.0);
         let rules = self.gray_rules.get(name)?.iter();
         let matching = rules.filter(|(rule, gray)| gray.is_for(rule, identity));
         // `max_by_key` returns the last maximum, hence the reversed order.
@@ -380,6 +391,7 @@ mod tests {
     fn scope(instance: &str) -> Scope {
         let app = |app| AppName::new("prod", app).unwrap();
         Scope {
+            companion: None,
             apps: vec![
                 (Layer::Shared, app(SHARED)),
                 (Layer::App, app("user")),

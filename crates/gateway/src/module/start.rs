@@ -19,7 +19,7 @@ use crate::{
     nacos,
     obstacles::Obstacles,
     readiness,
-    routing::{StartPage, holes::Monitor},
+    routing::{RouteOptions, StartPage, holes::Monitor},
     settings::{
         CALL_TIMEOUT, REGION, START_PAGE, connection_limits, head_limits, limits, route_options,
     },
@@ -94,13 +94,18 @@ pub(super) async fn start(context: &Context<'_>) -> Result<RunningService, Start
         certificates.add_to(definition),
         table_reader(context, obstacles.clone()),
         move |running, documents| {
+            let (tables, auth) = &documents.tables;
             running.set_limits(limits(&documents.settings));
             outbound.set_limit(documents.settings.get(&CALL_TIMEOUT));
-            features.apply_with(&documents.tables, route_options(&documents.settings));
-            obstacles.apply(&documents.tables);
-            holes.apply(&documents.tables);
-            for_hosts.set_hosts(documents.tables.routes.hosts());
-            if !documents.tables.routes.rows().is_empty() {
+            let options = RouteOptions {
+                auth: auth.clone(),
+                ..route_options(&documents.settings)
+            };
+            features.apply_with(tables, options);
+            obstacles.apply(tables);
+            holes.apply(tables);
+            for_hosts.set_hosts(tables.routes.hosts());
+            if !tables.routes.rows().is_empty() {
                 has_routes.cancel();
             }
         },

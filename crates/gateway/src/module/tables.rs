@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use catena_app::{
-    auth::AuthSettings,
+    auth::{AuthSettings, SettingsOfRoute},
     module::{Context, DocumentResult, Reader},
 };
 
@@ -47,11 +47,12 @@ pub(super) fn read(documents: &Reader<'_>) -> DocumentResult<LiveFeatureSettings
     Ok(tables)
 }
 
-/// Like [`read`], with the warnings that depend on this process.
+/// Like [`read`], with the warnings that depend on this process, and the settings of `--auth store`.
 pub(super) fn table_reader(
     context: &Context<'_>,
     obstacles: Arc<Obstacles>,
-) -> impl Fn(&Reader<'_>) -> DocumentResult<LiveFeatureSettings> + use<> {
+) -> impl Fn(&Reader<'_>) -> DocumentResult<(LiveFeatureSettings, Option<SettingsOfRoute>)> + use<>
+{
     let authenticator = context.app().authenticator();
     move |documents| {
         let tables = read(documents)?;
@@ -59,11 +60,10 @@ pub(super) fn table_reader(
             documents.advise(&key, problem);
         }
 
-        let compare = |auth: Option<&AuthSettings>| {
-            Some(cross_checks::about_access_rules(
-                &tables,
-                auth?.access_rules(),
-            ))
+        let published: Option<AuthSettings> = documents.get_of_companion("auth")?;
+        let compare = |current: Option<&AuthSettings>| {
+            let rules = published.as_ref().or(current)?.access_rules();
+            Some(cross_checks::about_access_rules(&tables, rules))
         };
         let about_access = authenticator
             .as_ref()
@@ -71,6 +71,6 @@ pub(super) fn table_reader(
         for (key, warning) in about_access.unwrap_or_default() {
             documents.advise(&key, warning);
         }
-        Ok(tables)
+        Ok((tables, published.map(|it| SettingsOfRoute(Arc::new(it)))))
     }
 }

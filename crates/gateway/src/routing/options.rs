@@ -6,6 +6,8 @@ use catena_middleware::compression::Compression;
 use catena_transcode::Transcoder;
 use tokio_util::sync::CancellationToken;
 
+use catena_app::auth::SettingsOfRoute;
+
 use super::identity::Vouchers;
 
 /// The settings of the gateway that apply to its routes.
@@ -18,6 +20,8 @@ pub(crate) struct RouteOptions {
     pub(crate) response_timeout: Duration,
     /// How long an instance that has left the registry may be silent.
     pub(crate) unregistered_timeout: Duration,
+    /// With `--auth store`, the settings that were published with the routes.
+    pub(crate) auth: Option<SettingsOfRoute>,
 }
 
 /// For programs that serve a gateway themselves.
@@ -26,6 +30,7 @@ impl Default for RouteOptions {
         Self {
             folders: Vec::new(),
             request_timeout: None,
+            auth: None,
             response_timeout: Duration::from_secs(60),
             unregistered_timeout: Duration::from_secs(20),
         }

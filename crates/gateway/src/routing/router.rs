@@ -11,7 +11,7 @@ use axum::body::Body;
 use catena_acme::Acme;
 use catena_app::{
     App, StartError,
-    auth::{AuthSettings, Authenticator, BuiltInRoute, PublicChallenge},
+    auth::{AuthSettings, Authenticator, BuiltInRoute, PublicChallenge, SettingsOfRoute},
     module::Context,
 };
 use catena_middleware::{
@@ -63,6 +63,7 @@ pub struct Routing {
 pub(crate) struct Routes {
     decider: Decider,
     pub(crate) policies: Option<PolicyVersion>,
+    pub(crate) auth: Option<SettingsOfRoute>,
     request_timeout: Option<Duration>,
     /// In the order of the settings.
     routes: Vec<Arc<Route>>,
@@ -171,6 +172,7 @@ impl Routing {
         self.routes.store(Arc::new(Routes {
             decider: Decider::new(settings, sites, &shared.options.folders),
             policies,
+            auth: shared.options.auth.clone(),
             request_timeout: shared.options.request_timeout,
             routes,
             upstreams,

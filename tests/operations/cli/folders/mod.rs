@@ -1,5 +1,6 @@
 //! `catena apply` and `catena export`, with running gateways.
 
+mod access;
 mod commands;
 mod interleaving;
 
@@ -64,11 +65,15 @@ impl Team {
 
     /// Starts a gateway, and returns its address when it follows the documents.
     async fn gateway(&self) -> (RunningProgram, String) {
+        self.gateway_with(&[]).await
+    }
+
+    async fn gateway_with(&self, flags: &[&str]) -> (RunningProgram, String) {
         let [port, admin] = [free_port(), free_port()];
         let line = format!(
             "run gateway --gateway-listen=127.0.0.1:{port} --gateway-admin-listen=127.0.0.1:{admin} --gateway-built-in=none"
         );
-        let running = RunningProgram::start(&mut self.command(&line));
+        let running = RunningProgram::start(self.command(&line).args(flags));
 
         let address = format!("127.0.0.1:{port}");
         let is_listed = async || {
