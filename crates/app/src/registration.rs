@@ -7,10 +7,20 @@
 //!   starting ──► up ◄──► down        any ──► draining, at shutdown
 //! ```
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use catena_client::cadence;
-use catena_middleware::Health;
+use catena_middleware::{
+    Health,
+    lifecycle::{CheckSelection, Checks},
+};
 use catena_registry::{
     Instance, Readiness, RegisterOptions, Registration, RegistrationState, Registry, ServiceName,
     Status,
@@ -44,8 +54,7 @@ pub(crate) struct RegistrationCheck {
     health: Health,
     /// Why services are not ready, by name.
     problems: Arc<Mutex<BTreeMap<ServiceName, String>>>,
-    /// The checks that concern only one service of the process, with the name of this service.
-    owners: Arc<Mutex<BTreeMap<&'static str, String>>>,
+    owners: Owners,
 }
 
 impl App {
@@ -56,6 +65,40 @@ impl App {
         let owners = &self.inner.registration_check.owners;
         owners.lock().insert(check, service.to_owned());
     }
+
+    pub(crate) fn checks_of_entry_point(&self, service: &'static str) -> Arc<dyn CheckSelection> {
+        Arc::new(EntryPointChecks {
+            service,
+            owners: self.inner.registration_check.owners.clone(),
+            was_ready: AtomicBool::new(false),
+        })
+    }
+}
+
+/// A gateway waits for the other services of its process only at the start. Later, an outage of the store
+/// would otherwise take all gateways out of their load balancer.
+#[derive(Debug)]
+struct EntryPointChecks {
+    service: &'static str,
+    owners: Owners,
+    was_ready: AtomicBool,
+}
+
+impl CheckSelection for EntryPointChecks {
+    fn select(&self, checks: &mut Checks) {
+        let is_ready = checks.values().all(Option::is_none);
+        if self.was_ready.fetch_or(is_ready, Relaxed) {
+            checks.retain(|name, _| concerns(&self.owners, name, self.service));
+        }
+    }
+}
+
+/// The checks that concern only one service of the process, with the name of this service.
+type Owners = Arc<Mutex<BTreeMap<&'static str, String>>>;
+
+/// Whether a service can take no requests while a check fails.
+fn concerns(owners: &Owners, check: &str, service: &str) -> bool {
+    check != Readiness::NAME && owners.lock().get(check).is_none_or(|it| it == service)
 }
 
 impl RegistrationCheck {
@@ -71,13 +114,8 @@ impl RegistrationCheck {
     /// `registration` does not count, because it waits for this status.
     fn next_status(&self, service: &ServiceName, current: Status) -> Status {
         let checks = self.health.subscribe().borrow().clone();
-        let owners = self.owners.lock();
-        let is_ready = checks.iter().all(|(name, problem)| {
-            let is_for_another = owners
-                .get(name)
-                .is_some_and(|owner| owner != service.as_str());
-            problem.is_none() || *name == Readiness::NAME || is_for_another
-        });
+        let mut failing = checks.iter().filter(|(_, problem)| problem.is_some());
+        let is_ready = !failing.any(|(name, _)| concerns(&self.owners, name, service.as_str()));
         match (is_ready, current) {
             (true, _) => Status::Up,
             (false, Status::Starting) => Status::Starting,

@@ -41,6 +41,8 @@ pub(crate) struct Routes {
     descriptors: Vec<&'static [u8]>,
     /// Whether `/metrics` is left to the routes of the program.
     pub(crate) omits_metrics: bool,
+    /// The checks that count for `/readyz`, unless all do.
+    pub(crate) checks: Option<std::sync::Arc<dyn lifecycle::CheckSelection>>,
 }
 
 impl Routes {
@@ -82,7 +84,7 @@ impl Routes {
     /// Creates the routers. `/healthz`, `/readyz`, `/metrics` and gRPC methods take precedence over
     /// routes of the program.
     pub(crate) fn into_routers(mut self, process: &ProcessState) -> Result<Routers, StartError> {
-        let health = process.health.clone();
+        let health = process.health.clone().with_selection(self.checks);
         let mut common_segments = OPERATIONS.to_vec();
         let mut common = if self.omits_metrics {
             common_segments.retain(|segment| *segment != "metrics");

@@ -39,6 +39,14 @@ pub(crate) const DRAINING: &str = "draining";
 #[derive(Clone, Debug)]
 pub struct Health {
     checks: Arc<watch::Sender<Checks>>,
+    selection: Option<Arc<dyn CheckSelection>>,
+}
+
+/// Chooses the checks that `/readyz` of one port reports.
+#[doc(hidden)]
+pub trait CheckSelection: std::fmt::Debug + Send + Sync {
+    /// Removes the checks that do not count.
+    fn select(&self, checks: &mut Checks);
 }
 
 /// Checks by name: `None` if the check passes, otherwise why it fails.
@@ -49,7 +57,14 @@ impl Health {
     pub fn new() -> Self {
         Self {
             checks: Arc::new(watch::Sender::new(Checks::new())),
+            selection: None,
         }
+    }
+
+    /// The same checks, of which [`probes`] report only some.
+    #[doc(hidden)]
+    pub fn with_selection(self, selection: Option<Arc<dyn CheckSelection>>) -> Self {
+        Self { selection, ..self }
     }
 
     /// Updates a check.
@@ -121,7 +136,10 @@ pub fn record_route(request: Request) -> Request {
 }
 
 async fn readiness(State(health): State<Health>) -> Response {
-    let checks = health.checks.borrow().clone();
+    let mut checks = health.checks.borrow().clone();
+    if let Some(selection) = &health.selection {
+        selection.select(&mut checks);
+    }
     let ready = checks.values().all(Option::is_none);
     let text = |state: Option<String>| state.unwrap_or_else(|| "ok".to_owned());
     let body = Readiness {

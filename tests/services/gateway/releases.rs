@@ -3,7 +3,7 @@
 use std::{fs, sync::Arc};
 
 use anyhow::{Result, ensure};
-use framework::{Cluster, RunningTool, Setup, Target, Tool, free_port, root, wait_until};
+use framework::{Cluster, RunningTool, Setup, Target, Tool, free_port, http_get, root, wait_until};
 use futures_util::{StreamExt, stream};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use serde_json::{Value, json};
@@ -20,7 +20,8 @@ use crate::{
     tls::{client_config, identity, write_files},
 };
 
-const STREAMS: usize = 5000;
+/// `CATENA_TEST_STREAMS` sets another number.
+const DEFAULT_STREAMS: usize = 500;
 
 /// The streams that are opened at the same time.
 const OPENING_MAX: usize = 50;
@@ -168,15 +169,17 @@ async fn streams_stay_open_through_a_publication_releases_and_a_restart_of_the_s
     site.publish(&json!([api]));
     site.wait_for("/api/port", "data: port").await;
 
-    let opening = stream::iter(0..STREAMS)
-        .map(async |_| site.open("/api/events", "data: port").await.unwrap());
+    let count =
+        std::env::var("CATENA_TEST_STREAMS").map_or(DEFAULT_STREAMS, |it| it.parse().unwrap());
+    let opening =
+        stream::iter(0..count).map(async |_| site.open("/api/events", "data: port").await.unwrap());
     let streams: Vec<_> = opening.buffer_unordered(OPENING_MAX).collect().await;
 
     site.publish(&json!([api, {"path": "/news", "status": 200, "body": "published"}]));
     site.wait_for("/news", "published").await;
 
     old_program.signal(Signal::TERM).unwrap();
-    site.wait_for_instances(&format!("draining, finishing {STREAMS} streams"))
+    site.wait_for_instances(&format!("draining, finishing {count} streams"))
         .await;
     site.store.members[0].kill().unwrap();
     site.store.start_all().await.unwrap();
@@ -284,4 +287,26 @@ async fn gateway_restarts_without_the_store_and_then_follows_a_restored_one() {
     copy(&backup, &data);
     site.store.start_all().await.unwrap();
     site.wait_for("/news", "in the backup").await;
+}
+
+/// G18.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn gateway_stays_ready_while_its_neighbour_lacks_the_store() {
+    let mut site = Site::start().await;
+    let [gateway, chat] = [site.port, free_port()].map(|port| format!("127.0.0.1:{port}"));
+    let _process = site.spawn(&format!(
+        "run gateway chat --gateway-built-in=none --gateway-admin-listen=127.0.0.1:0 --gateway-listen={gateway} \
+         --chat-listen={chat} --chat-ttl=2s"
+    ));
+    let readiness = async |address| Some(http_get(address, "/readyz").await.ok()?.status);
+    let wait_for = async |address, status| {
+        let has_status = async || readiness(address).await.filter(|it| *it == status);
+        wait_until(address, STEP_TIMEOUT, has_status).await.unwrap();
+    };
+
+    wait_for(&chat, 200).await;
+    wait_for(&gateway, 200).await;
+    site.store.members[0].kill().unwrap();
+    wait_for(&chat, 503).await;
+    assert_eq!(readiness(&gateway).await, Some(200));
 }

@@ -276,6 +276,7 @@ impl Context<'_> {
         service.visitors = Some(Visitors::new(self.app(), self.module.is_entry_point()));
         service.registration.is_built_in = true;
         if self.module.is_entry_point() {
+            service.routes.checks = Some(self.app().checks_of_entry_point(self.module.name()));
             return Ok(service.without_registration());
         }
 
