@@ -8,7 +8,7 @@ use catena_client::{Kv, Remote, request};
 use catena_registry::{Discovery, Layout, Registry, RegistryOptions, ServiceName};
 
 use super::{
-    rights::{AUTH_APPLICATION, GATEWAY, Rights, Service, rights_to_apply},
+    rights::{AUTH_APPLICATION, GATEWAY, Rights, Service, is_for_apply, rights_to_apply},
     users::Users,
 };
 use crate::auth::read_secret;
@@ -99,6 +99,17 @@ impl Command {
         let role = format!("{}~{namespace}", self.service);
         let user = self.to.as_deref().unwrap_or(&role);
 
+        let earlier = users.rights_of(&role).await?.unwrap_or_default();
+        let (kind, is_same_kind) = match is_for_apply(&earlier, namespace) {
+            true => ("`catena apply`", self.apply),
+            false => ("a service", !self.apply),
+        };
+        ensure!(
+            earlier.is_empty() || is_same_kind,
+            "the role {role} is for {kind}, which would lose its rights: choose another name, or first run \
+             `catena etcdctl role delete {role}`"
+        );
+
         let roles = users.roles_of(user).await?;
         if roles.is_some() {
             crate::print(&format!("user {user}: exists, and keeps its password"));
@@ -108,7 +119,7 @@ impl Command {
             crate::print(&format!("user {user}: created"));
         }
         if self.only_adds {
-            rights.extend(users.rights_of(&role).await?.unwrap_or_default());
+            rights.extend(earlier);
         }
         set_rights(users, &role, &rights).await?;
         if !roles.unwrap_or_default().contains(&role) {

@@ -64,6 +64,11 @@ impl fmt::Display for KeyRange {
     }
 }
 
+/// Whether these are rights of [`rights_to_apply`].
+pub(super) fn is_for_apply(rights: &Rights, namespace: &str) -> bool {
+    rights.contains_key(&KeyRange::prefix(records_prefix(namespace)))
+}
+
 /// What `catena apply` needs for some applications, or for all if `only` is empty. Each text in `only` is a list.
 pub(super) fn rights_to_apply(namespace: &str, only: &[String]) -> Result<Rights> {
     let key = |root: &str, rest: &str| format!("/{root}/v1/{namespace}/{rest}");

@@ -45,7 +45,10 @@ pub(super) fn add_client(directory: &Directory, name: &str, days: u32) -> Result
     // The users of services are named SERVICE~NAMESPACE.
     let commands = match name.split_once('~') {
         Some((service, namespace)) => {
-            format!("catena ctl grant {service} --namespace {namespace} --no-password")
+            format!(
+                "catena ctl grant {service} --namespace {namespace} --no-password\n\
+                 If it is for `catena apply`, and not for a service, add --apply."
+            )
         }
         None => format!(
             "catena etcdctl user add {name} --no-password\n  catena etcdctl user grant-role {name} ROLE"
