@@ -314,6 +314,8 @@ impl Applier {
     /// If the settings were deleted, the last ones stay in effect.
     fn apply(&self, settings: &Option<AuthSettings>) {
         let Some(settings) = settings else {
+            let problem = "there are no settings, so the process refuses all tokens after a start";
+            *self.holes.lock() = vec![("--auth".to_owned(), problem.to_owned())];
             return tracing::warn!(
                 "authentication is required, but there are no settings for it: with --auth FILE, add the table {TABLE:?} to the file; \
                  with --auth store, publish a document with this table for the application {APPLICATION:?}"

@@ -158,7 +158,6 @@ impl ConfigCenter {
     ) -> Result<Draft<'a>, Refusal> {
         let draft = self.draft(proposal, conditions).await?;
         if let Some(reviewer) = &self.reviewer
-            && !draft.documents.is_empty()
             && let Some(refusal) = reviewer.refusal(&draft).await
         {
             return Err(refusal);

@@ -5,9 +5,10 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use framework::http_get;
+use framework::{http_get, wait_until};
 
 use super::Team;
+use crate::STEP_TIMEOUT;
 
 /// These make a gateway take longer for its routes than for its access rules.
 const OTHER_ROUTES: usize = 200;
@@ -59,4 +60,28 @@ async fn route_is_never_served_under_the_access_rule_of_another_state() {
     }
     is_done.store(true, Relaxed);
     client.await.unwrap();
+}
+
+#[tokio::test]
+async fn rules_move_from_a_file_into_the_folder_and_cannot_be_pruned() {
+    let team = Team::start(1).await;
+    write_page(&team, true);
+    let (with_file, _) = team.gateway_with(&["--auth=config/auth/main.yaml"]).await;
+    team.expect(0, "apply config");
+    drop(with_file);
+
+    let (_gateway, address) = team.gateway_with(&["--auth=store"]).await;
+    assert_eq!(http_get(&address, "/page").await.unwrap().body, "public");
+    let is_listed = async || {
+        team.expect(0, "apply config")
+            .contains("auth/")
+            .then_some(())
+    };
+    wait_until("the gateway follows auth", STEP_TIMEOUT, is_listed)
+        .await
+        .unwrap();
+
+    team.remove("config/auth/main.yaml");
+    let refusal = team.expect(1, "apply config --prune");
+    assert!(refusal.contains("runs with --auth store"), "{refusal}");
 }

@@ -6,6 +6,7 @@
 //! | drops entries of another document | refused | `overrides.rs` |
 //! | replaces a known service or path by an unknown one | refused | `names.rs` |
 //! | is an empty or wrong file in place of settings | refused | `reviewer.rs` |
+//! | removes the settings that running processes with `--auth store` need | refused | `reviewer.rs` |
 //! | has a value that another document replaces | published with a warning | `overrides.rs` |
 //! | names an unknown service or route | published with a warning | `names.rs` |
 //! | has settings that no service reads in this application | published with a warning; refused in an apply | `application.rs` |

@@ -87,6 +87,25 @@ fn unusable(draft: &Draft<'_>, document: &DraftDocument<'_>, effect: &Effect) ->
     }
 }
 
+/// Running processes would keep their settings, and refuse all tokens after their next start.
+async fn loss_of_authentication(draft: &Draft<'_>) -> Option<Refusal> {
+    let effect = draft.effects.iter().find(|it| it.application == "auth")?;
+    if effect.before["auth"].is_null() || !effect.after["auth"].is_null() {
+        return None;
+    }
+    let application = AppName::new(draft.namespace, "auth").ok()?;
+    let (instance, _) = draft
+        .center
+        .listeners(&application)
+        .await
+        .ok()?
+        .pop_first()?;
+    let message = format!(
+        "would be removed, but {instance} runs with --auth store, and could not start without it"
+    );
+    Some(draft.refuse("auth", message))
+}
+
 impl Reviewer for Review {
     fn main_name(&self, application: &str) -> Option<&'static str> {
         application::main_name(&self.modules, application)
@@ -112,6 +131,14 @@ impl Reviewer for Review {
                 if let Some(reason) = effects.find_map(|effect| unusable(draft, document, effect)) {
                     return Some(document.refuse("", reason));
                 }
+            }
+
+            if let Some(refusal) = loss_of_authentication(draft).await {
+                return Some(refusal);
+            }
+            // The other checks look for slips in new content.
+            if draft.documents.is_empty() {
+                return None;
             }
 
             let lookup = self.lookup(draft);
