@@ -55,6 +55,15 @@ impl StoreOptions {
         }
     }
 
+    /// The namespace. Fails if it is empty, so that an unset variable in a script does not select `default`.
+    pub(crate) fn stated_namespace(&self) -> Result<&str> {
+        anyhow::ensure!(
+            !catena_text::trim(&self.namespace).is_empty(),
+            "--namespace or CATENA_NAMESPACE is empty: name a namespace, or leave the setting out"
+        );
+        Ok(self.namespace())
+    }
+
     /// The namespace. Fails if services cannot use its name.
     pub fn service_namespace(&self) -> Result<&str> {
         let namespace = self.namespace();

@@ -58,11 +58,16 @@ impl Process {
     }
 
     /// The first new version that the process has not applied, with the reason. Deletions come last.
-    fn rejection<'a>(&self, versions: &[&'a NewVersion]) -> Option<(&'a NewVersion, Error)> {
+    /// `_shared` may get lists for other programs, except by an apply, which would wait for this process in vain.
+    fn rejection<'a>(
+        &self,
+        versions: &[&'a NewVersion],
+        is_awaited: bool,
+    ) -> Option<(&'a NewVersion, Error)> {
         let report = self.applier.report();
         let rejected = versions.iter().filter_map(|version| {
-            // `_shared` may have lists for other programs.
-            let is_for_others = |new: &Document| !new.id.is_own() && self.applier.is_in_effect(new);
+            let is_for_others =
+                |new: &Document| !is_awaited && !new.id.is_own() && self.applier.is_in_effect(new);
             match &report
                 .get(&(version.id.layer, version.id.name.clone()))?
                 .outcome
@@ -145,7 +150,7 @@ impl AppParser {
             },
         };
 
-        match process.rejection(&versions) {
+        match process.rejection(&versions, proposal.apply.is_some_and(|it| it.has_store)) {
             Some((version, error)) if version.document.is_none() => {
                 return Err(still_needed(version, &error.to_string()));
             }

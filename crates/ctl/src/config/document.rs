@@ -171,7 +171,7 @@ pub(crate) struct ForceArg {
     /// Publish even if a built-in service of this version would refuse the document, for example
     /// because it has settings of a newer version; a request that escapes a rule is still refused
     #[arg(long)]
-    force: bool,
+    pub(crate) force: bool,
 }
 
 impl ForceArg {

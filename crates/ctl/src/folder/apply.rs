@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 use catena_api::errors::PERMISSION_DENIED;
 use catena_app::module::{Module, config_center};
 use catena_client::Kv;
@@ -19,7 +19,8 @@ use super::{
     diff::{self, Version},
     layout::Layout,
     manifest::Manifest,
-    wait::wait,
+    secrets::{SealedValues, SecretKeys},
+    wait::{rejections, wait},
 };
 use crate::{
     StoreOptions, audit,
@@ -43,7 +44,7 @@ pub struct ApplyOptions {
     #[arg(value_name = "DIR")]
     directory: PathBuf,
     /// Change nothing, and show the settings that differ; exits with 3 if any do
-    #[arg(long)]
+    #[arg(long, alias = "dry-run")]
     diff: bool,
     /// Only check the files, for all of the folder's namespaces; needs no store
     #[arg(long, conflicts_with_all = ["diff", "undo"])]
@@ -76,7 +77,7 @@ pub struct ApplyOptions {
 
 /// Runs `catena apply`. `modules` are the built-in services of the program.
 pub async fn apply(options: &ApplyOptions, modules: &[&'static dyn Module]) -> Result<ExitCode> {
-    let namespace = options.store.namespace();
+    let namespace = options.store.stated_namespace()?;
     let job = if options.undo {
         let manifest = Manifest::read(&options.directory)?;
         options.job(&manifest, namespace, Goal::Undo)
@@ -119,8 +120,12 @@ async fn check(
         namespaces.push(options.store.namespace());
     }
 
+    let mut sealed = SealedValues::default();
     for namespace in namespaces {
         let mut job = options.job_of_files(layout.clone(), namespace)?;
+        for (name, content) in job.files().filter(|_| !job.is_forced) {
+            sealed.add(name, content)?;
+        }
         job.apply.context.has_store = false;
         let plan = job.plan(&center).await;
         let plan = plan.map_err(|error| error.context(format!("for the namespace {namespace}")))?;
@@ -170,6 +175,7 @@ impl ApplyOptions {
         Job {
             apply,
             layout: None,
+            is_forced: self.force.force,
         }
     }
 }
@@ -179,6 +185,7 @@ struct Job {
     apply: Apply,
     /// `None` for an undo.
     layout: Option<Arc<Layout>>,
+    is_forced: bool,
 }
 
 impl Job {
@@ -188,7 +195,8 @@ impl Job {
             .plan(&self.apply)
             .await
             .map_err(|error| self.explain(error))?;
-        for note in &plan.notes {
+        self.check_files(&plan)?;
+        for note in plan.notes.iter().chain(&plan.drift) {
             crate::print_to_stderr(printable(&format!("note: {note}")));
         }
         for (name, warning) in &plan.warnings {
@@ -198,18 +206,61 @@ impl Job {
         Ok(plan)
     }
 
+    /// The name and the content of each file.
+    fn files(&self) -> impl Iterator<Item = (&DocumentName, &[u8])> {
+        let documents = match &self.apply.goal {
+            Goal::Files(files) => Some(&files.documents),
+            Goal::Undo => None,
+        };
+        let documents = documents.into_iter().flatten();
+        documents.map(|(name, document)| (name, &document.content[..]))
+    }
+
+    /// Refuses the changes that come from a damaged checkout, or from a moved sealed value.
+    fn check_files(&self, plan: &Plan) -> Result<()> {
+        let Some(layout) = &self.layout else {
+            return Ok(());
+        };
+        let mut sealed = SealedValues::default();
+        for change in &plan.changes {
+            let (name, application) = (&change.name, change.name.app().app());
+            if let Some(path) = layout.file_in_place_of(&self.apply.namespace, application) {
+                bail!(
+                    "{path} is a file or a broken link, and not the directory of {application}: correct or remove it"
+                );
+            }
+            // The store can have such a fault already, which this apply may correct.
+            let _known_fault = sealed.add(name, replaced_content(change));
+        }
+        for change in plan.changes.iter().filter(|_| !self.is_forced) {
+            if let Some(new) = change.content.as_ref().and_then(|it| it.after.as_ref()) {
+                sealed.add(&change.name, &new.content)?;
+            }
+        }
+        Ok(())
+    }
+
     async fn show_differences(&self, center: &ConfigCenter) -> Result<ExitCode> {
         let plan = self.plan(center).await?;
+        let contents = self.files().map(|(_, content)| content);
+        let keys = SecretKeys::of(contents.chain(plan.changes.iter().map(replaced_content)));
         for change in &plan.changes {
             crate::print(&printable(&heading(change)));
-            for line in setting_lines(change) {
+            for line in setting_lines(change, &keys) {
                 crate::print(&printable(&format!("  {line}")));
             }
         }
 
         if plan.changes.is_empty() {
             self.print_no_change(&plan);
-            return Ok(ExitCode::SUCCESS);
+            let rejections = rejections(center, &plan.awaited).await?;
+            for rejection in &rejections {
+                crate::print_to_stderr(printable(&format!("note: {rejection}")));
+            }
+            return Ok(match rejections.is_empty() && plan.drift.is_empty() {
+                true => ExitCode::SUCCESS,
+                false => ExitCode::from(HAS_CHANGES),
+            });
         }
         let changed = documents(plan.changes.len());
         crate::print(&printable(&format!(
@@ -288,8 +339,9 @@ impl Job {
         };
         match (document, &error) {
             (_, Error::Store(cause)) if cause.is(PERMISSION_DENIED) => anyhow!(
-                "{error}: `catena ctl grant NAME --apply` gives a user the rights, for this namespace and all of the \
-                 folder's applications"
+                "{error}: the user must be allowed to apply all of the folder's applications in the namespace {}, \
+                 which `catena ctl grant NAME --apply` does",
+                self.apply.namespace
             ),
             (None, _) | (_, Error::Store(_)) => error.into(),
             (
@@ -359,7 +411,13 @@ fn heading(change: &PlannedChange) -> String {
     )
 }
 
-fn setting_lines(change: &PlannedChange) -> Vec<String> {
+/// Empty for a new document.
+fn replaced_content(change: &PlannedChange) -> &[u8] {
+    let before = change.content.as_ref().and_then(|it| it.before.as_ref());
+    before.map_or(&[], |version| &version.content)
+}
+
+fn setting_lines(change: &PlannedChange, keys: &SecretKeys) -> Vec<String> {
     fn of_document(version: Option<&DocumentVersion>) -> Option<Version<'_>> {
         version.map(|version| Version {
             format: version.meta.format,
@@ -378,6 +436,7 @@ fn setting_lines(change: &PlannedChange) -> Vec<String> {
         lines.extend(diff::lines(
             of_document(before.as_ref()),
             of_document(after.as_ref()),
+            keys,
         ));
     }
     if let Some(Replacement { before, after }) = &change.schema {
@@ -385,6 +444,7 @@ fn setting_lines(change: &PlannedChange) -> Vec<String> {
         lines.extend(diff::lines(
             of_schema(before.as_deref()),
             of_schema(after.as_deref()),
+            keys,
         ));
     }
     lines

@@ -18,6 +18,8 @@ use catena_util::secrets::{document::find, is_secret_name};
 use serde_json::Value;
 use similar::{ChangeTag, TextDiff};
 
+use super::secrets::SecretKeys;
+
 const MASK: &str = "***";
 
 /// After this time, the difference of two texts is correct, but longer than necessary.
@@ -31,7 +33,11 @@ pub(super) struct Version<'a> {
 }
 
 /// The lines that describe a change. `None` stands for a document that does not exist.
-pub(super) fn lines(before: Option<Version<'_>>, after: Option<Version<'_>>) -> Vec<String> {
+pub(super) fn lines(
+    before: Option<Version<'_>>,
+    after: Option<Version<'_>>,
+    keys: &SecretKeys,
+) -> Vec<String> {
     let versions = [before, after];
     let texts = versions
         .map(|version| String::from_utf8_lossy(version.map_or(&[], |version| version.content)));
@@ -46,19 +52,20 @@ pub(super) fn lines(before: Option<Version<'_>>, after: Option<Version<'_>>) -> 
 
     let mut lines = match &trees {
         [Some(before), Some(after)] => {
-            let mut comparison = Comparison::new(&texts[0], &texts[1]);
+            let mut comparison = Comparison::new(&texts[0], &texts[1], keys);
             comparison.compare(&Place::default(), Some(before), Some(after));
             comparison.lines
         }
         _ => text_lines(&texts[0], &texts[1]),
     };
     if lines.is_empty() && before.is_some() && after.is_some() {
-        lines.push("  only comments, the form or hidden values differ".to_owned());
+        lines.push("  only comments or the form differ".to_owned());
     }
     lines
 }
 
 fn text_lines(before: &str, after: &str) -> Vec<String> {
+    let has_other_secrets = !secrets_of(before).eq(secrets_of(after));
     let [before, after] = [before, after].map(hide);
     let diff = TextDiff::configure()
         .timeout(TEXT_TIMEOUT)
@@ -71,7 +78,13 @@ fn text_lines(before: &str, after: &str) -> Vec<String> {
             ChangeTag::Equal => None,
         }
     });
-    changes.collect()
+    let notice = has_other_secrets.then(|| "~ a masked value differs".to_owned());
+    changes.chain(notice).collect()
+}
+
+fn secrets_of(text: &str) -> impl Iterator<Item = &str> {
+    let secrets = find(text).into_iter();
+    secrets.map(|range| text[range].trim().trim_matches(['"', '\'']))
 }
 
 /// A text without the secrets that the console hides too.
@@ -114,19 +127,21 @@ impl Place {
 struct Comparison<'a> {
     /// The secrets in the texts. An alias of YAML can put one below a harmless key.
     secrets: BTreeSet<&'a str>,
+    keys: &'a SecretKeys,
     lines: Vec<String>,
 }
 
 impl<'a> Comparison<'a> {
-    fn new(before: &'a str, after: &'a str) -> Self {
-        let secrets_of = |text: &'a str| {
-            let secrets = find(text).into_iter();
-            secrets.map(move |range| text[range].trim().trim_matches(['"', '\'']))
-        };
+    fn new(before: &'a str, after: &'a str, keys: &'a SecretKeys) -> Self {
         Self {
+            keys,
             secrets: secrets_of(before).chain(secrets_of(after)).collect(),
             lines: Vec::new(),
         }
+    }
+
+    fn is_secret(&self, place: &Place) -> bool {
+        place.is_secret || self.keys.contains(&place.path)
     }
 
     fn compare(&mut self, place: &Place, before: Option<&Value>, after: Option<&Value>) {
@@ -136,7 +151,7 @@ impl<'a> Comparison<'a> {
         let present = || before.into_iter().chain(after);
         let is_empty =
             |value: &Value| *value == serde_json::json!({}) || *value == serde_json::json!([]);
-        let has_parts = !place.is_secret && !present().all(is_empty);
+        let has_parts = !self.is_secret(place) && !present().all(is_empty);
 
         if has_parts && present().all(Value::is_object) {
             let keys: BTreeSet<_> = present()
@@ -227,7 +242,7 @@ impl<'a> Comparison<'a> {
 
     fn masked(&self, place: &Place, value: &Value) -> Value {
         match value {
-            _ if place.is_secret => MASK.into(),
+            _ if self.is_secret(place) => MASK.into(),
             Value::Object(map) => {
                 let entries = map
                     .iter()

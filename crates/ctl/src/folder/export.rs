@@ -18,6 +18,7 @@ use super::{
     apply::documents,
     layout::{Kind, NAMESPACES, SCHEMA_SUFFIX},
     manifest::{self, Manifest},
+    secrets::SecretKeys,
 };
 use crate::{StoreOptions, private_file::create_private_file};
 
@@ -72,9 +73,10 @@ pub async fn export(options: &ExportOptions, modules: &[&'static dyn Module]) ->
     }
 
     write_folder(&options.directory, name, &exported)?;
+    let keys = SecretKeys::of(exported.values().map(|it| &it.content[..]));
     for (name, _) in exported
         .iter()
-        .filter(|(_, document)| has_plain_secret(document))
+        .filter(|(_, document)| has_plain_secret(document, &keys))
     {
         let warning = "seems to have a secret in plain text: seal it before you commit the file";
         crate::print_to_stderr(printable(&format!(
@@ -158,10 +160,12 @@ fn files_of(
     Ok(files)
 }
 
-fn has_plain_secret(document: &FolderDocument) -> bool {
+fn has_plain_secret(document: &FolderDocument, keys: &SecretKeys) -> bool {
     let text = String::from_utf8_lossy(&document.content);
     let is_plain = |secret: &str| !secret.contains("enc:v") && !secret.contains("${");
+    let tree = || document.format?.tree("", &document.content).ok();
     find(&text)
         .into_iter()
         .any(|secret| is_plain(&text[secret]))
+        || tree().is_some_and(|tree| keys.has_plain_value_in(&tree))
 }

@@ -114,10 +114,10 @@ impl Layout {
             if entry.path == manifest::FILE {
                 continue;
             }
-            if !entry.is_directory || entry.name.starts_with('.') {
-                self.skip(entry)?;
-            } else if entry.path == NAMESPACES {
+            if entry.path == NAMESPACES {
                 self.add_namespaces()?;
+            } else if !entry.is_directory || entry.name.starts_with('.') {
+                self.skip(entry)?;
             } else {
                 self.add_documents(&entry, namespace)?;
             }
@@ -169,10 +169,16 @@ impl Layout {
                     self.skipped.push(path);
                     continue;
                 }
-                _ if is_directory => bail!(
-                    "{path} is a directory inside that of an application: move its documents into {}/",
-                    application.path
-                ),
+                _ if is_directory => match catena_text::suggestion(&application.path, [NAMESPACES])
+                {
+                    Some(_) => bail!(
+                        "{path} is a directory inside that of an application: did you mean {NAMESPACES}/{name}?"
+                    ),
+                    None => bail!(
+                        "{path} is a directory inside that of an application: move its documents into {}/, or remove it",
+                        application.path
+                    ),
+                },
                 Kind::Unknown => bail!(
                     "the format of {path} is unknown: end its name with .yaml, .toml, .json, .properties or .txt, \
                      or add `formats: {{{key}: text}}` to {}",
@@ -190,6 +196,16 @@ impl Layout {
             });
         }
         Ok(())
+    }
+
+    /// The file that stands where the directory of an application would be, such as a broken link.
+    pub(super) fn file_in_place_of(&self, namespace: &str, application: &str) -> Option<&String> {
+        let places = [
+            application,
+            &format!("{NAMESPACES}/{namespace}/{application}"),
+        ]
+        .map(str::to_owned);
+        self.skipped.iter().find(|path| places.contains(path))
     }
 
     /// The entries of a directory below the root, in the order of their names.

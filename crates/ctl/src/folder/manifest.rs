@@ -36,6 +36,13 @@ impl Manifest {
         let shown = directory.display();
         ensure!(directory.is_dir(), "{shown} is not a directory");
         let path = directory.join(FILE);
+        for near in ["folder.yml", "../folder.yaml"].map(|it| directory.join(it)) {
+            ensure!(
+                path.is_file() || !near.is_file(),
+                "{shown} has no {FILE}, but there is {}: correct the name or the directory",
+                near.display()
+            );
+        }
         ensure!(
             path.is_file(),
             "{shown} has no {FILE}: if this is the right folder, give it a name that no other team uses, \

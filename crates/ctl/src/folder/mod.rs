@@ -16,6 +16,7 @@ mod export;
 mod layout;
 mod load;
 mod manifest;
+mod secrets;
 #[cfg(test)]
 mod tests;
 mod wait;

@@ -11,6 +11,7 @@ use super::{
     diff::{Version, lines},
     export::write_folder,
     layout::Layout,
+    secrets::SecretKeys,
 };
 
 fn folder(files: &[(&str, &str)]) -> TempDir {
@@ -93,6 +94,12 @@ fn misplaced_files_are_refused() {
             "_namespaces/routes.yaml is outside",
         ),
         ("shop/eu/b.yaml", "", "shop/eu is a directory inside"),
+        (
+            "_namespace/a/shop/b.yaml",
+            "",
+            "did you mean _namespaces/a?",
+        ),
+        ("_namespaces", "", "cannot read"),
         ("shop/b.ymal", "", "the format of shop/b.ymal is unknown"),
         ("shop/b c.yaml", "", "shop/b c.yaml: invalid document name"),
         (
@@ -223,11 +230,12 @@ fn exported_documents_are_read_back_whatever_their_names() {
 }
 
 fn diff(format: Format, before: &str, after: &str) -> Vec<String> {
+    let keys = SecretKeys::of([before, after].map(str::as_bytes));
     let [before, after] = [before, after].map(|text| {
         let content = text.as_bytes();
         (!text.is_empty()).then_some(Version { format, content })
     });
-    lines(before, after)
+    lines(before, after, &keys)
 }
 
 #[test]
@@ -248,6 +256,10 @@ fn each_route_has_lines_of_its_own() {
     assert_eq!(reordered, ["~ r: the order of the entries differs"]);
     assert!(diff(Format::Yaml, "a: 1", "a: 1 # one")[0].contains("only comments"));
     assert_eq!(diff(Format::Text, "a\nb\n", "a\nc\n"), ["- b", "+ c"]);
+    assert_eq!(
+        diff(Format::Text, "password=a", "password=b"),
+        ["~ a masked value differs"]
+    );
 }
 
 #[test]
@@ -262,6 +274,11 @@ fn no_difference_shows_a_secret() {
             "env:\n- name: DB_PASSWORD\n  value: S3\nkeep: 1",
         ),
         (Format::Yaml, "keep: enc:v1:k:S3"),
+        (Format::Yaml, "password: ${keep.db}\nkeep: {db: S3}"),
+        (
+            Format::Yaml,
+            "keep: {authorization: 'Bearer ${partner:none}'}\npartner: S3",
+        ),
         (
             Format::Yaml,
             "routes: [{path: /keep, headers: {x-pin: S3}}]",

@@ -94,6 +94,26 @@ pub(super) async fn wait(
     }
 }
 
+/// Describes each instance that keeps an earlier version of these documents.
+pub(super) async fn rejections(
+    center: &ConfigCenter,
+    documents: &[Awaited],
+) -> Result<Vec<String>> {
+    let names: Vec<_> = documents.iter().map(|(name, _)| name).collect();
+    let states = center.listeners_of_documents(&names).await?;
+    let mut found = BTreeMap::new();
+    for ((name, version), states) in documents.iter().zip(states) {
+        for (instance, state) in states {
+            if let Verdict::Rejected(error) = Verdict::of(state.as_ref(), *version) {
+                let instance = instance_name(name, &instance);
+                let text = format!("{instance} rejects the last apply: {error}");
+                found.entry(instance).or_insert(text);
+            }
+        }
+    }
+    Ok(found.into_values().collect())
+}
+
 /// `{application}/{instance}`, which the listeners of `_shared` have as their name already.
 fn instance_name(document: &DocumentName, instance: &str) -> String {
     match document.app().app().split('@').next() {

@@ -1,6 +1,6 @@
 //! The output and the exit codes of the commands, and the rights that they need.
 
-use std::fs::File;
+use std::{fs::File, os::unix::fs::symlink};
 
 use framework::http_get;
 
@@ -69,12 +69,72 @@ async fn apply_reports_drift_and_fails_until_the_gateway_accepts_it() {
         assert_has(&team.expect(1, "apply config"), "rejected: pin is sealed");
         assert_eq!(motd().await, "edited");
     }
+    assert_has(
+        &team.expect(3, "apply config --diff"),
+        "rejects the last apply",
+    );
+
+    let secrets = |name| format!("config/_namespaces/default/gateway/{name}.yaml");
+    team.write(&secrets("copy"), &format!("pin: {sealed}"));
+    assert_has(
+        &team.expect(1, "apply config --check"),
+        "has the same sealed value",
+    );
+    team.remove(&secrets("secrets"));
+    assert_has(
+        &team.expect(1, "apply config --prune"),
+        "has the same sealed value",
+    );
     assert_has(&team.expect(0, "apply config --undo"), ": applied");
 
     team.expect(0, "export copy");
     assert_has(
         &team.expect(0, "apply copy --prune"),
         "no change in 1 document",
+    );
+}
+
+#[tokio::test]
+async fn diff_names_gray_rules_and_documents_of_no_folder() {
+    let team = Team::start(1).await;
+    team.write("config/shop/app.yaml", "pool: 3");
+    team.expect(0, "apply config");
+
+    team.write("fix.yaml", "pool: 4");
+    team.expect(0, "ctl config put shop hotfix.yaml fix.yaml");
+    assert_has(
+        &team.expect(0, "apply config --diff"),
+        "in no folder: shop/hotfix.yaml",
+    );
+    team.expect(
+        0,
+        "ctl config gray put shop app.yaml first fix.yaml --percent 100",
+    );
+    assert_has(
+        &team.expect(3, "apply config --diff"),
+        "the gray rule first",
+    );
+}
+
+/// C5.
+#[tokio::test]
+async fn damaged_checkout_and_unset_variable_change_nothing() {
+    let team = Team::start(1).await;
+    team.write("config/shop/app.yaml", "pool: 3");
+    let link = team.directory.path().join("config/blog");
+    symlink("shop", &link).unwrap();
+    team.expect(0, "apply config");
+    assert_has(&team.expect(1, "apply config --namespace="), "is empty");
+
+    team.write("config/_shared/list.yaml", "[1, 2]");
+    assert_has(&team.expect(1, "apply config"), "nothing is changed");
+    team.remove("config/_shared/list.yaml");
+
+    team.remove("config/blog");
+    symlink("gone", &link).unwrap();
+    assert_has(
+        &team.expect(1, "apply config --prune"),
+        "blog is a file or a broken link",
     );
 }
 
@@ -110,6 +170,12 @@ async fn identity_for_ci_applies_its_applications_and_does_nothing_else() {
         let done = team.command(line).stdin(password).output().unwrap();
         assert!(done.status.success(), "{}", printed(&done));
     }
+    team.expect(0, "ctl grant blog --no-password");
+    assert_has(
+        &team.expect(1, "ctl grant blog --apply"),
+        "is for a service",
+    );
+    assert_has(&team.expect(1, "ctl grant ci"), "is for `catena apply`");
     for line in [
         "user add root:root",
         "user grant-role root root",

@@ -115,7 +115,7 @@ pub enum ApplyError {
     },
     /// The change does not fit into one transaction.
     #[error(
-        "the change is too large for one transaction: {0}; apply some applications at a time with --only"
+        "the change is too large for one transaction: {0}; change fewer documents at a time, or apply some applications with --only"
     )]
     TooLarge(String),
     /// Somebody has changed the folder's documents since they were read.

@@ -16,6 +16,9 @@ use crate::{
     },
 };
 
+/// The most documents that one note names.
+const LISTED_MAX: usize = 10;
+
 /// The edits that bring the store to the files of the folder with this name.
 pub(super) fn compare(folder: &str, files: &Files, state: &State) -> Result<Intent, ApplyError> {
     check_selection(files, state)?;
@@ -29,6 +32,16 @@ pub(super) fn compare(folder: &str, files: &Files, state: &State) -> Result<Inte
             Some(document) => intent.add_file(folder, files, name, document, stored)?,
             None => intent.add_leftover(files, name, stored),
         }
+    }
+
+    let strangers = state.neighbours().map(DocumentName::in_namespace);
+    let mut strangers = strangers.filter(|name| !intent.claims.contains_key(name));
+    let listed: Vec<_> = strangers.by_ref().take(LISTED_MAX).collect();
+    if !listed.is_empty() {
+        let more = strangers.next().map_or("", |_| ", and more");
+        intent
+            .notes
+            .push(format!("in no folder: {}{more}", listed.join(", ")));
     }
     Ok(intent)
 }

@@ -19,6 +19,7 @@ use crate::{
     ConfigCenter, DocumentName, DocumentVersion, Error,
     center::{
         authors,
+        config_center::parse_by_name,
         edit::{Edit, Publication, Update, Write},
     },
     documents::{KeyKind, check_name, publication_of_apply, sha256},
@@ -44,6 +45,8 @@ pub struct Plan {
     pub unchanged: usize,
     /// What the apply leaves as it is, although the folder differs.
     pub notes: Vec<String>,
+    /// The gray rules that give instances other content than the folder has.
+    pub drift: Vec<String>,
     /// The parts of the new versions that may not do what was meant.
     pub warnings: Vec<(DocumentName, String)>,
     /// The versions that instances must apply; `None` for a deletion. Without changes, these are the versions of
@@ -143,6 +146,7 @@ impl ConfigCenter {
         };
         Ok(Plan {
             title,
+            drift: self.gray_rules_of(&state).await,
             awaited: awaited(folder, &changes, &state),
             changes,
             unchanged: intent.unchanged,
@@ -152,6 +156,30 @@ impl ConfigCenter {
             txn,
             state,
         })
+    }
+
+    /// Describes the gray rules of the documents of an apply, as far as they can be read.
+    async fn gray_rules_of(&self, state: &State) -> Vec<String> {
+        let applications: BTreeSet<_> = state.names.iter().map(DocumentName::app).collect();
+        let mut found = Vec::new();
+        for application in applications {
+            let prefix = application.prefix(KeyKind::Gray);
+            let Ok(response) = self.kv.range(request::get_prefix(prefix.clone())).await else {
+                continue;
+            };
+            for key in parse_by_name(&response, prefix.len(), |_| Some(())).keys() {
+                if let Some((doc, rule)) = key.split_once('/')
+                    && let Ok(name) = application.document(doc)
+                    && state.names.contains(&name)
+                {
+                    let name = name.in_namespace();
+                    found.push(format!(
+                        "the gray rule {rule} gives its instances other content for {name}"
+                    ));
+                }
+            }
+        }
+        found
     }
 
     /// One operation for each record that changes.

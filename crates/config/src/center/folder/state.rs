@@ -35,6 +35,14 @@ impl State {
         self.documents.get(name).cloned().unwrap_or_default()
     }
 
+    /// The other documents in the applications of the apply.
+    pub(super) fn neighbours(&self) -> impl Iterator<Item = &DocumentName> {
+        let present = self.documents.iter().filter(|(_, it)| it.content.is_some());
+        present
+            .map(|(name, _)| name)
+            .filter(|name| !self.names.contains(name))
+    }
+
     /// Whether the store has a document of an application.
     pub(super) fn has_application(&self, application: &AppName) -> bool {
         let mut documents = self.documents.iter();
