@@ -43,7 +43,6 @@ mod tests;
 
 pub use bucket::Bucket;
 pub use engine::{Engine, REDB_MAGIC, open, open_redb_file};
-pub(crate) use redb::shared_page_bytes;
 pub use snapshot_stream::{Dump, FRAME_BYTES_MAX, LoadError, LoadSummary, Loader};
 pub use staged::StagedEngine;
 pub use traits::{Backend, Change, Sizes, View, Visit};

@@ -23,10 +23,7 @@ use super::{
     records::RecordStore,
     revision::Revision,
 };
-use crate::{
-    Fatal,
-    backend::{Visit, shared_page_bytes},
-};
+use crate::{Fatal, backend::Visit};
 
 /// Maximum bytes of records that one slice reads, plus one record. Flushes wait for a slice, so it
 /// must be short even if values are large.
@@ -39,8 +36,8 @@ const INDEX_SLICES_MAX: usize = 500;
 /// Bytes of deleted records at which a flush is due. The engine reads them again to delete them.
 const DROPPED_BYTES_MAX: usize = 32 << 20;
 
-/// A flush may rewrite this many bytes even in the smallest engine.
-const REWRITTEN_BYTES_MIN: usize = 128 << 10;
+/// The engine rewrites the records beside a deleted one, up to this many bytes.
+const NEIGHBOUR_BYTES_MAX: usize = 64 << 10;
 
 /// With much less work for each flush, the commits of the engine cost more than the deletions.
 const WORTHWHILE_BYTES: usize = 2 << 20;
@@ -50,7 +47,7 @@ const WORTHWHILE_BYTES: usize = 2 << 20;
 fn rewritten_bytes_max(in_use: u64) -> usize {
     let in_use = in_use as usize;
     let bytes = (in_use / 256).max(WORTHWHILE_BYTES.min(in_use / 32));
-    bytes.clamp(REWRITTEN_BYTES_MIN, SLICE_BYTES_MAX)
+    bytes.clamp(2 * NEIGHBOUR_BYTES_MAX, SLICE_BYTES_MAX)
 }
 
 /// A compaction whose records are still to be deleted.
@@ -196,10 +193,7 @@ impl ScannedSlice {
 
         // `kept_bytes` counts from the last dropped record.
         let (mut kept_bytes, mut rewritten) = (0, 0);
-        let in_use = records.engine.backend.sizes().in_use;
-        let rewritten_max = rewritten_bytes_max(in_use);
-        // The engine rewrites the rest of the pages in which a deleted record begins and ends.
-        let neighbour_bytes_max = 2 * shared_page_bytes(in_use);
+        let rewritten_max = rewritten_bytes_max(records.engine.backend.sizes().in_use);
         self.is_last = true;
 
         records.scan(*next, *target, &mut |revision, tombstone, record| {
@@ -222,7 +216,7 @@ impl ScannedSlice {
             }
 
             dropped_bytes += record.bytes().len();
-            rewritten += std::mem::take(&mut kept_bytes).min(neighbour_bytes_max);
+            rewritten += std::mem::take(&mut kept_bytes).min(NEIGHBOUR_BYTES_MAX);
             self.dropped.push(revision.key(tombstone).to_bytes());
             Visit::Continue
         })?;

@@ -20,5 +20,4 @@ mod storage;
 mod usage;
 mod view;
 
-pub(crate) use blocks::shared_page_bytes;
 pub(super) use engine::{FILE, Redb};

@@ -4,7 +4,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::fixture::{Model, TestDir, delete, pairs_between, put};
 use crate::{
-    backend::{Backend, Bucket, Change, Engine, shared_page_bytes},
+    backend::{Backend, Bucket, Change, Engine},
     mvcc::Revision,
 };
 
@@ -120,10 +120,4 @@ fn space_between_surviving_records_is_used_again() {
     }
     let sizes = backend.sizes();
     assert!(sizes.physical < sizes.in_use * 2, "{sizes:?}");
-}
-
-#[test]
-fn shared_pages_grow_with_the_data() {
-    let sizes = [0, 63, 64, 127, 128, 100_000].map(|mib| shared_page_bytes(mib << 20) >> 10);
-    assert_eq!(sizes, [8, 8, 16, 16, 32, 32]);
 }

@@ -31,7 +31,6 @@ mod position;
 mod read;
 mod write;
 
-pub(crate) use packer::shared_page_bytes;
 pub(super) use position::{Position, TABLE};
 pub(super) use read::{get, scan};
 pub(super) use write::write;

@@ -1,6 +1,6 @@
 //! Cuts a sequence of records into blocks.
 
-use std::{collections::VecDeque, ops::RangeInclusive};
+use std::collections::VecDeque;
 
 use ::redb::Error;
 use bytes::Bytes;
@@ -17,11 +17,8 @@ const PAGE_BYTES_MIN: usize = 4 << 10;
 /// one block, and the read of a small record does not copy much else.
 const FRAGMENTS_WANTED: usize = 5;
 
-/// The range of [`shared_page_bytes`]. A disk reads the largest page about as fast as the smallest.
-const SHARED_PAGE_BYTES: RangeInclusive<u64> = 8 << 10..=32 << 10;
-
-/// Shared pages double in size when the data would fill this many of the larger ones.
-const SHARED_PAGES_MIN: u64 = 4096;
+/// The largest page that several records share. A disk reads it about as fast as the smallest.
+const SHARED_PAGE_BYTES_MAX: usize = 32 << 10;
 
 /// The largest page for a part of one record. Cloud disks count a read of this size as one operation.
 const PAGE_BYTES_MAX: usize = 256 << 10;
@@ -33,19 +30,9 @@ const ROOM_BYTES_MIN: usize = 32;
 /// and the offset in the [`Position`].
 const PAGE_OVERHEAD_BYTES: usize = 16;
 
-/// The largest page that several records share, in an engine with this much data.
-///
-/// A deletion rewrites the rest of its pages, so small pages make a compaction cheap. But the start and
-/// the scans of a large store wait for the disk, and take a read for each page.
-pub(crate) fn shared_page_bytes(in_use: u64) -> usize {
-    let bytes =
-        (in_use / SHARED_PAGES_MIN).clamp(*SHARED_PAGE_BYTES.start(), *SHARED_PAGE_BYTES.end());
-    1 << bytes.ilog2()
-}
-
 /// Consecutive fragments that are not in a block yet.
+#[derive(Default)]
 pub(super) struct Packer {
-    shared_page_bytes: usize,
     queue: VecDeque<Fragment<Bytes>>,
     buffer: Vec<u8>,
 }
@@ -60,16 +47,14 @@ struct Cut {
     last_bytes: usize,
 }
 
-impl Packer {
-    /// Creates a packer for an engine with this much data.
-    pub(super) fn new(in_use: u64) -> Self {
-        Self {
-            shared_page_bytes: shared_page_bytes(in_use),
-            queue: VecDeque::new(),
-            buffer: Vec::new(),
-        }
+impl Cut {
+    fn is_complete(self) -> bool {
+        self.page_bytes >= SHARED_PAGE_BYTES_MAX
+            || self.page_bytes >= PAGE_BYTES_MIN && self.fragments >= FRAGMENTS_WANTED
     }
+}
 
+impl Packer {
     /// Adds the next fragment.
     pub(super) fn push(&mut self, fragment: Fragment<Bytes>) {
         match self.queue.back_mut() {
@@ -84,7 +69,7 @@ impl Packer {
 
     /// Writes the blocks that are complete.
     pub(super) fn write_complete(&mut self, table: &mut Table<'_>) -> Result<(), Error> {
-        while let Some(cut) = self.next_cut().filter(|cut| self.is_complete(*cut)) {
+        while let Some(cut) = self.next_cut().filter(|cut| cut.is_complete()) {
             self.write(cut, table)?;
         }
         Ok(())
@@ -103,15 +88,10 @@ impl Packer {
         Ok(())
     }
 
-    fn is_complete(&self, cut: Cut) -> bool {
-        cut.page_bytes >= self.shared_page_bytes
-            || cut.page_bytes >= PAGE_BYTES_MIN && cut.fragments >= FRAGMENTS_WANTED
-    }
-
     /// The best cut that fills a page.
     fn next_cut(&self) -> Option<Cut> {
         let first_bytes = self.queue.front()?.data.len();
-        let page_bytes_max = first_bytes.clamp(self.shared_page_bytes, PAGE_BYTES_MAX);
+        let page_bytes_max = first_bytes.clamp(SHARED_PAGE_BYTES_MAX, PAGE_BYTES_MAX);
         let mut cut = self.fill(PAGE_BYTES_MIN)?;
         while cut.fragments < FRAGMENTS_WANTED && cut.page_bytes * 2 <= page_bytes_max {
             match self.fill(cut.page_bytes * 2) {
@@ -166,7 +146,7 @@ impl Packer {
         let last = &fragments[cut.fragments - 1];
         let (key, offset) = (&last.key[..], last.offset);
         self.buffer.clear();
-        format::encode(&fragments, self.is_complete(cut), &mut self.buffer);
+        format::encode(&fragments, cut.is_complete(), &mut self.buffer);
 
         // redb never adds a neighbour to a page that one pair fills, which would double the page.
         if let Some(padded) = cut.page_bytes.checked_sub(PAGE_OVERHEAD_BYTES + key.len()) {

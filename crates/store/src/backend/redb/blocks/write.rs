@@ -27,7 +27,7 @@ pub(crate) fn write(
     let mut merge = Merge {
         table,
         changes: changes.into(),
-        packer: Packer::new(usage.file_bytes()),
+        packer: Packer::default(),
         usage,
     };
     while let Some(key) = merge.next_key() {
