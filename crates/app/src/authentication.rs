@@ -395,7 +395,7 @@ mod tests {
         let app = App::with_store(member.kv(), settings).unwrap();
         app.start_authentication("shop-1").await.unwrap();
         let authentication = app.inner.authentication.as_ref().unwrap();
-        let config = authentication.config.get().unwrap();
+        let (config, _) = authentication.config.get().unwrap();
         let mut watched: WatchedValue<Option<AuthSettings>> = config.watch(TABLE).unwrap();
         app.shut_down().await;
         let closed = async { while watched.changed().await.is_ok() {} };
