@@ -1,6 +1,7 @@
 //! The TCP listeners of this machine, and their connections.
 
 use std::{
+    collections::HashSet,
     fs::File,
     io::{self, BufRead, BufReader},
     net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs},
@@ -55,8 +56,9 @@ pub fn connections_at(port: u16) -> usize {
         return connections_in_netstat(&netstat(), port);
     }
     let all = TABLES.into_iter().flat_map(sockets);
-    all.filter(|socket| socket.state == ESTABLISHED && socket.port == port)
-        .count()
+    let open = all.filter(|socket| socket.state == ESTABLISHED && socket.port == port);
+    // A table that changes while it is read can repeat a line.
+    HashSet::<_>::from_iter(open.map(|socket| socket.peer)).len()
 }
 
 fn netstat() -> String {
@@ -89,10 +91,11 @@ fn is_open(table: &str, port: u16) -> bool {
     listeners.any(|listener| listener.has_all_addresses && listener.port == port)
 }
 
-/// The local end of a socket.
+/// A socket, with the port of its local end.
 struct Socket {
     has_all_addresses: bool,
     port: u16,
+    peer: String,
     state: String,
 }
 
@@ -110,7 +113,8 @@ fn socket(line: &str) -> Option<Socket> {
     Some(Socket {
         has_all_addresses: ip.bytes().all(|digit| digit == b'0'),
         port: u16::from_str_radix(port, 16).ok()?,
-        state: fields.nth(1)?.to_owned(),
+        peer: fields.next()?.to_owned(),
+        state: fields.next()?.to_owned(),
     })
 }
 
@@ -140,10 +144,12 @@ mod tests {
                 listener.accept().unwrap(),
             )
         };
+        // Sockets of other programs can have the same port, at other addresses.
+        let others = connections_at(address.port());
         let _open = [connect(), connect()];
         let (_client, server) = connect();
         drop(server);
-        assert_eq!(connections_at(address.port()), 2);
+        assert_eq!(connections_at(address.port()), others + 2);
     }
 
     #[test]
