@@ -38,13 +38,17 @@ impl Fixture {
     }
 
     fn app(&self, settings: Settings) -> App {
-        let settings = settings.listen("127.0.0.1:0").drain_delay(Duration::ZERO);
-        App::with_store(self.member.kv(), settings).unwrap()
+        self.app_that_drains(settings.drain_delay(Duration::ZERO))
+    }
+
+    fn app_that_drains(&self, settings: Settings) -> App {
+        App::with_store(self.member.kv(), settings.listen("127.0.0.1:0")).unwrap()
     }
 
     /// Starts an instance of `shop` that answers with its id, and waits until it is registered.
     async fn shop(&self, id: &'static str, with: impl FnOnce(Settings) -> Settings) -> App {
-        let app = self.app(with(Settings::new("shop").id(id)));
+        let settings = Settings::new("shop").id(id).drain_delay(Duration::ZERO);
+        let app = self.app_that_drains(with(settings));
         app.start(shop(id)).await.unwrap();
         wait_until(async || app.health().is_ready()).await;
         app
@@ -152,7 +156,9 @@ async fn canary_goes_from_0_to_100_percent_and_stops_without_a_failed_call() {
     let fixture = Fixture::start();
     fixture.publish_shop(canary_at(0)).await;
     let _stable = fixture.shop("stable", |it| it).await;
-    let canary = fixture.shop("canary", |it| it.version("2")).await;
+    // Without a delay, the canary could close a connection on which a call is just being sent.
+    let with_delay = |it: Settings| it.version("2").drain_delay(Duration::from_secs(2));
+    let canary = fixture.shop("canary", with_delay).await;
     // The program has no code for the settings, and even its first calls follow them.
     let clients = Clients::new(&fixture.app(Settings::new("web")), "shop");
     assert_eq!(clients.used().await, ["stable"]);
