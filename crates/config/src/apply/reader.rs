@@ -68,6 +68,9 @@ impl Reader<'_> {
             return Ok(None);
         };
         companion.documents.check_path(path)?;
+        if tree::lookup(&companion.tree, path).is_some_and(contains_unknown) {
+            return Err(self.invalid(path, "has a placeholder without a value"));
+        }
         companion.documents.read(&companion.tree, path)
     }
 

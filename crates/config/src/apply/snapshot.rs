@@ -29,7 +29,8 @@ impl Snapshot {
             let is_shared = |id: &DocumentId| id.layer.is_stored() && !id.is_own();
             others.0.retain(|id, _| id.is_of(app) || is_shared(id));
             documents.0.retain(|id, _| !id.is_of(app));
-            Self::new(others, None, is_dry_run).map(Box::new)
+            // `_shared` can have placeholders for which only the process's own documents have values.
+            Self::new(others, None, true).map(Box::new)
         });
 
         let tree = match is_dry_run {

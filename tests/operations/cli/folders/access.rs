@@ -85,3 +85,19 @@ async fn rules_move_from_a_file_into_the_folder_and_cannot_be_pruned() {
     let refusal = team.expect(1, "apply config --prune");
     assert!(refusal.contains("runs with --auth store"), "{refusal}");
 }
+
+#[tokio::test]
+async fn shared_placeholder_needs_no_value_in_the_documents_of_auth() {
+    let team = Team::start(1).await;
+    write_page(&team, true);
+    let route = "{path: /page, status: 200, body: '${greeting}'}";
+    let routes = format!("team: shop\ngateway: {{routes: [{route}]}}");
+    team.write("config/gateway/routes.yaml", &routes);
+    team.write("values.yaml", "greeting: hello ${team}");
+    team.expect(0, "ctl config put _shared values.yaml values.yaml");
+    team.expect(0, "apply config");
+
+    let (_gateway, address) = team.gateway_with(&["--auth=store"]).await;
+    let page = http_get(&address, "/page").await.unwrap();
+    assert_eq!(page.body, "hello shop");
+}
