@@ -34,11 +34,11 @@ pub(super) fn compare(folder: &str, files: &Files, state: &State) -> Result<Inte
         }
     }
 
-    let strangers = state.neighbours().map(DocumentName::in_namespace);
-    let mut strangers = strangers.filter(|name| !intent.claims.contains_key(name));
-    let listed: Vec<_> = strangers.by_ref().take(LISTED_MAX).collect();
+    let unowned = state.neighbours().map(DocumentName::in_namespace);
+    let mut unowned = unowned.filter(|name| !intent.claims.contains_key(name));
+    let listed: Vec<_> = unowned.by_ref().take(LISTED_MAX).collect();
     if !listed.is_empty() {
-        let more = strangers.next().map_or("", |_| ", and more");
+        let more = unowned.next().map_or("", |_| ", and more");
         intent
             .notes
             .push(format!("in no folder: {}{more}", listed.join(", ")));
