@@ -1,4 +1,4 @@
-//! `catena dev`: a store and all services in one process, with temporary data.
+//! The flags of `catena dev`, and the start of its store and services.
 
 use std::{
     path::Path,
