@@ -34,6 +34,8 @@ pub mod follow;
 mod keepalive;
 mod kv;
 pub mod mutex;
+#[doc(hidden)]
+pub mod nesting;
 mod queue;
 mod remote;
 pub mod request;

@@ -11,6 +11,7 @@
 //!                      local store ◄─────► mirror, logins
 //! ```
 
+mod batches;
 mod controller;
 mod ctl;
 mod decide;

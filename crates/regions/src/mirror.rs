@@ -20,15 +20,16 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::module::global_store::Writer;
 use catena_client::{
-    Kv,
+    Kv, nesting,
     pb::{Compare, RequestOp, TxnRequest},
     request::{self, Operation},
 };
 use catena_util::now_ms;
 
 use crate::{
+    batches::Batches,
     joined::Joined,
-    replica::{Batches, Change, Replica},
+    replica::Replica,
     snapshot::{Head, Snapshot, encode, key},
 };
 
@@ -144,9 +145,9 @@ impl Mirror {
     }
 
     /// A key of this region that a first pull would change or delete. The plan may be in several regions.
-    fn first_own_key(&self, batches: &[Vec<Change>], joined: &Joined) -> Option<String> {
+    fn first_own_key(&self, batches: &Batches, joined: &Joined) -> Option<String> {
         let plan = format!("/v1/{}/region/", self.namespace);
-        let keys = batches.iter().flatten().map(|(key, _)| key);
+        let keys = batches.0.iter().flatten().map(|(key, _)| key);
         let own = keys.filter(|key| self.own.entries.contains_key(*key) && !joined.covers(key));
         let mut own = own.map(|key| key.escape_ascii().to_string());
         own.find(|key| !(key.starts_with("/config") && key.contains(&plan)))
@@ -187,11 +188,11 @@ impl Mirror {
         }
 
         self.record(joined, stored, leads).await?;
-        for batch in &mut batches {
+        for batch in &mut batches.0 {
             batch.retain(|(key, _)| joined.covers(key));
         }
+        batches.0.retain(|batch| !batch.is_empty());
 
-        let mut batches = Batches(batches.into_iter().filter(|it| !it.is_empty()).collect());
         while let Some(batch) = batches.0.pop_front() {
             let operations = self.own.operations(&batch);
             match write(&*self.local, vec![leads.clone()], operations).await {
@@ -239,7 +240,7 @@ impl Mirror {
         partial.prefixes.retain(is_known);
 
         let mut revision = snapshot.revisions.head;
-        let mut batches = Batches(self.copy.batches_from(&self.own).into());
+        let mut batches = self.copy.batches_from(&self.own);
         while let Some(batch) = batches.0.pop_front() {
             let operations = self.copy.operations(&batch);
             let written = self
@@ -300,8 +301,8 @@ pub(crate) async fn write(
     success: Vec<RequestOp>,
 ) -> Result<i64> {
     let response = kv.txn(TxnRequest {
+        success: nesting::nest(compare.len(), success),
         compare,
-        success,
         failure: Vec::new(),
     });
     let response = response.await?;

@@ -3,24 +3,21 @@
 //! The mirror compares states instead of replaying events. So a compaction, a restored store or a long
 //! absence needs no special case, and no deletion is missed.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use anyhow::{Error, Result, ensure};
+use anyhow::{Result, ensure};
 use axum::body::Bytes;
 use catena_client::{
     Kv,
     pb::{RangeRequest, RequestOp},
     request::{self, Operation},
 };
-use tonic::Code;
+
+use crate::batches::{Batches, is_refusal};
 
 /// Each round lists all keys, and each process keeps two replicas.
 const KEYS_MAX: usize = 50_000;
 const BYTES_MAX: usize = 64 << 20;
-
-/// A store accepts transactions of 128 operations and 1.5 MiB by default.
-const BATCH_CHANGES_MAX: usize = 100;
-const BATCH_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Entry {
@@ -130,9 +127,8 @@ impl Replica {
         Ok(entries)
     }
 
-    /// The transactions that make this replica equal to `source`. Keys that were written together stay
-    /// together, such as a document and its version.
-    pub(crate) fn batches_from(&self, source: &Self) -> Vec<Vec<Change>> {
+    /// The transactions that make this replica equal to `source`.
+    pub(crate) fn batches_from(&self, source: &Self) -> Batches {
         let deleted = self
             .entries
             .keys()
@@ -151,29 +147,7 @@ impl Replica {
         for prefix in self.left_out.keys().chain(source.left_out.keys()) {
             changes.retain(|(key, _)| !key.starts_with(prefix.as_bytes()));
         }
-        changes.sort_by(|a, b| (revision(a), subject(a)).cmp(&(revision(b), subject(b))));
-
-        let size =
-            |(key, entry): &Change| key.len() + entry.as_ref().map_or(0, |it| it.value.len());
-        let fits = |batch: &[Change], group: &[Change]| {
-            batch.len() + group.len() <= BATCH_CHANGES_MAX
-                && batch.iter().chain(group).map(size).sum::<usize>() <= BATCH_BYTES_MAX
-        };
-
-        let mut batches: Vec<Vec<Change>> = Vec::new();
-        let groups = changes.chunk_by(|a, b| revision(a) == revision(b));
-        // An apply can be too large for one batch, but the keys of each of its documents stay together.
-        let groups = groups.flat_map(|group| {
-            let is_whole = fits(&[], group);
-            group.chunk_by(move |a, b| is_whole || subject(a) == subject(b))
-        });
-        for group in groups.flat_map(|it| it.chunks(BATCH_CHANGES_MAX)) {
-            match batches.last_mut() {
-                Some(batch) if fits(batch, group) => batch.extend_from_slice(group),
-                Some(_) | None => batches.push(group.to_vec()),
-            }
-        }
-        batches
+        Batches::new(changes, &self.root)
     }
 
     /// The operations that apply changes to the store of this replica.
@@ -186,85 +160,5 @@ impl Replica {
             }
         };
         changes.iter().map(operation).collect()
-    }
-}
-
-/// The revision at which the source has written a key.
-fn revision((_, entry): &Change) -> Option<i64> {
-    entry.as_ref().map(|it| it.revision)
-}
-
-/// The namespace, the application and the name of the document that a key belongs to. Empty for other keys.
-fn subject((key, _): &Change) -> Vec<&[u8]> {
-    let segments = key.split(|byte| *byte == b'/').skip(3).take(3);
-    segments.filter(|_| key.starts_with(b"/config")).collect()
-}
-
-/// Whether a store refuses a request because of its keys or its size, so that other requests can succeed.
-fn is_refusal(error: &Error) -> bool {
-    let error = error.downcast_ref::<catena_client::Error>();
-    error.is_some_and(|error| match error.code() {
-        Code::InvalidArgument | Code::PermissionDenied => true,
-        Code::ResourceExhausted => error.to_string().contains("larger than max"),
-        _ => false,
-    })
-}
-
-/// The batches that remain to be written.
-pub(crate) struct Batches(pub(crate) VecDeque<Vec<Change>>);
-
-impl Batches {
-    /// Handles the failure of a batch. If the store has refused it, its halves are written next; of a
-    /// single key, this returns why it is left out.
-    pub(crate) fn split(&mut self, mut batch: Vec<Change>, error: Error) -> Result<Option<String>> {
-        if !is_refusal(&error) {
-            return Err(error);
-        }
-        if let [(key, _)] = &batch[..] {
-            let key = key.escape_ascii().to_string();
-            return Ok(Some(format!("the key {key:.200} is not mirrored: {error}")));
-        }
-
-        // Keys that were written together are separated last.
-        let middle = batch.len() / 2;
-        let borders =
-            (1..batch.len()).filter(|&at| revision(&batch[at - 1]) != revision(&batch[at]));
-        let at = borders.min_by_key(|at| at.abs_diff(middle));
-        self.0.push_front(batch.split_off(at.unwrap_or(middle)));
-        self.0.push_front(batch);
-        Ok(None)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_of_a_document_stay_together_in_a_large_apply() {
-        let mut source = Replica::default();
-        for number in 0..70 {
-            for (root, suffix) in [
-                ("config", ""),
-                ("config-meta", ""),
-                ("config-history", "/1"),
-            ] {
-                let entry = Entry {
-                    value: Bytes::new(),
-                    revision: 7,
-                };
-                let key = format!("/{root}/v1/default/shop/{number}{suffix}");
-                source.entries.insert(key.into(), entry);
-            }
-        }
-
-        let batches = Replica::default().batches_from(&source);
-        assert_eq!(Vec::from_iter(batches.iter().map(Vec::len)), [99, 99, 12]);
-        for keys in batches.iter().flat_map(|batch| batch.chunks(3)) {
-            assert!(
-                keys.iter().all(|key| subject(key) == subject(&keys[0])),
-                "{keys:?}"
-            );
-        }
     }
 }

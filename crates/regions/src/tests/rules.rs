@@ -9,7 +9,7 @@ use crate::{
     Status, ctl,
     observer::{Observer, PROBE_INTERVAL},
     plan::Plan,
-    replica::{Batches, Entry, Replica},
+    replica::{Entry, Replica},
     snapshot::{Report, Snapshot},
     view::View,
 };
@@ -374,11 +374,9 @@ fn batches_make_replicas_equal_and_fit_into_transactions() {
     };
 
     let (mut target, source) = (replica(), replica());
-    for batch in target.batches_from(&source) {
+    for batch in target.batches_from(&source).0 {
         let entries = Vec::from_iter(batch.iter().filter_map(|(_, entry)| entry.as_ref()));
-        assert!(
-            batch.len() <= 100 && entries.iter().map(|it| it.value.len()).sum::<usize>() <= 1 << 20
-        );
+        assert!(entries.iter().map(|it| it.value.len()).sum::<usize>() < 1536 * 1024);
         assert!(
             entries
                 .chunk_by(|a, b| a.revision == b.revision)
@@ -393,7 +391,7 @@ fn batches_make_replicas_equal_and_fit_into_transactions() {
         }
     }
     assert!(target.entries == source.entries);
-    assert!(target.batches_from(&source).is_empty());
+    assert!(target.batches_from(&source).0.is_empty());
 }
 
 fn replica_with(keys: &[(&'static str, i64)]) -> Replica {
@@ -418,7 +416,7 @@ fn refused_key_is_left_out_and_others_stay_together() {
         ("e", 3),
     ]);
 
-    let mut batches = Batches(Replica::default().batches_from(&source).into());
+    let mut batches = Replica::default().batches_from(&source);
     let (mut written, mut problems) = (Vec::new(), Vec::new());
     while let Some(batch) = batches.0.pop_front() {
         let keys = String::from_iter(batch.iter().map(|(key, _)| String::from_utf8_lossy(key)));
@@ -445,5 +443,5 @@ fn keys_of_a_prefix_that_is_left_out_are_not_deleted() {
         Replica::default(),
     );
     source.left_out.insert("/a/".to_owned(), String::new());
-    assert_eq!(target.batches_from(&source), [[("/b/1".into(), None)]]);
+    assert_eq!(target.batches_from(&source).0, [[("/b/1".into(), None)]]);
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use catena_client::{
     Kv,
     pb::{PutRequest, RangeRequest},
-    request,
+    request::{self, Operation},
 };
 use catena_server::TemporaryMember;
 use catena_util::task::join_all;
@@ -13,7 +13,7 @@ use catena_util::task::join_all;
 use crate::{
     ctl,
     logins::Logins,
-    mirror::Mirror,
+    mirror::{Mirror, write},
     snapshot::{Snapshot, key},
 };
 
@@ -192,4 +192,33 @@ async fn a_restored_global_store_replaces_no_newer_keys() {
     );
     let copy = key("default", &format!("mirror/{ACCOUNT}"));
     assert_eq!(regions.global.get(&copy).await.as_deref(), Some("new"));
+}
+
+/// C4.
+#[tokio::test]
+async fn large_apply_arrives_in_one_transaction_with_its_deletions() {
+    let regions = Regions::start();
+    let [eu, us] = &regions.stores;
+    let pruned = "/config/v1/default/gateway/limits.yaml";
+    let copy = async || {
+        regions.mirror(EU).await.unwrap();
+        regions.mirror(US).await.unwrap();
+    };
+    eu.put(pruned, "limit: 1", 0).await;
+    regions.set_writer(EU).await;
+    copy().await;
+
+    let documents = (0..300).map(|number| format!("/config/v1/default/gateway/{number}.yaml"));
+    let puts = documents.map(|key| request::put(key, "a: 1").op());
+    let operations = puts.chain([request::delete(pruned).op()]).collect();
+    write(&*eu.kv, Vec::new(), operations).await.unwrap();
+    copy().await;
+
+    let all = request::get_prefix("/config/");
+    let after = us.kv.range(all.clone()).await.unwrap().kvs;
+    assert_eq!(after.len(), 300);
+    let revision = after.iter().map(|kv| kv.view().mod_revision).max().unwrap() - 1;
+    let before = us.kv.range(RangeRequest { revision, ..all }).await.unwrap();
+    let keys: Vec<_> = before.kvs.iter().map(|kv| kv.key()).collect();
+    assert_eq!(keys, [pruned]);
 }

@@ -1,12 +1,8 @@
 //! Fits the changes of an apply into one transaction.
-//!
-//! By default, etcd accepts 128 conditions and 128 operations in a transaction. An operation can be a nested
-//! transaction, which may have as many operations as the outer one leaves unused. So 64 nested transactions
-//! without conditions of their own carry 4,096 operations, which all take effect at one revision.
 
 use catena_client::{
+    nesting::{self, OPERATIONS_MAX, OVERHEAD_BYTES, REQUEST_BYTES_MAX},
     pb::{RequestOp, TxnRequest, request_op::Request},
-    request::Operation,
 };
 
 use super::ApplyError;
@@ -18,14 +14,6 @@ use crate::{
     documents::KeyKind,
 };
 
-const OPERATIONS_MAX: usize = 128;
-
-/// The largest request that etcd accepts by default.
-const REQUEST_BYTES_MAX: usize = 1536 * 1024;
-
-/// An upper bound for what an operation or a condition adds to its keys and its value.
-const OVERHEAD_BYTES: usize = 32;
-
 /// Up to this number of edits, each has a condition of its own.
 const SINGLE_CONDITIONS_MAX: usize = 32;
 
@@ -36,7 +24,7 @@ pub(super) fn check_early(edits: &[Edit]) -> Result<(), ApplyError> {
         Update::Keep | Update::Delete => 0,
     });
     check_bytes(contents.sum())?;
-    chunk_size(0, edits.len()).map(drop)
+    check_count(0, edits.len())
 }
 
 /// Requires that what the edits replace is unchanged since it was read.
@@ -78,38 +66,22 @@ pub(super) fn transaction(
         .map(size_of_operation)
         .chain(compare_bytes);
     check_bytes(sizes.map(|size| size + OVERHEAD_BYTES).sum())?;
+    check_count(compare.len(), operations.len())?;
 
-    let success = if compare.len().max(operations.len()) <= OPERATIONS_MAX {
-        operations
-    } else {
-        let size = chunk_size(compare.len(), operations.len())?;
-        operations.chunks(size).map(nested).collect()
-    };
     Ok(TxnRequest {
+        success: nesting::nest(compare.len(), operations),
         compare,
-        success,
         failure: Vec::new(),
     })
 }
 
-/// The number of operations in each nested transaction.
-fn chunk_size(conditions: usize, operations: usize) -> Result<usize, ApplyError> {
-    let outer = conditions.max(OPERATIONS_MAX / 2);
-    let size = OPERATIONS_MAX.saturating_sub(outer);
-    if operations <= outer * size {
-        return Ok(size);
+fn check_count(conditions: usize, operations: usize) -> Result<(), ApplyError> {
+    if operations <= nesting::capacity(conditions) {
+        return Ok(());
     }
     Err(ApplyError::TooLarge(format!(
         "the store's limit of {OPERATIONS_MAX} operations allows about 1,000 changed documents, in about 30 applications"
     )))
-}
-
-fn nested(operations: &[RequestOp]) -> RequestOp {
-    let txn = TxnRequest {
-        success: operations.to_vec(),
-        ..TxnRequest::default()
-    };
-    txn.op()
 }
 
 fn check_bytes(bytes: usize) -> Result<(), ApplyError> {
