@@ -152,6 +152,9 @@ impl Applier {
         for document in earlier.chain(self.latest.values()) {
             self.ties.add(document);
         }
+        for (pruning, last) in self.fallbacks.pruned() {
+            self.ties.add_deletion(pruning.apply, last);
+        }
     }
 
     /// Remembers the current values of the paths that are only read at startup, and the documents
@@ -560,8 +563,9 @@ impl Applier {
         let with_local = |stored: Vec<_>| by_id(stored.into_iter().chain(local.iter().cloned()));
 
         let last_good = &self.fallbacks.last_good;
+        let pruned = self.fallbacks.pruned().map(|(_, last)| last);
         let all = self.latest.values().chain(&stored).chain(last_good);
-        let all = all.filter(|document| is_stored(document));
+        let all = all.chain(pruned).filter(|document| is_stored(document));
         let names: BTreeSet<_> = all.map(|document| &document.id.name).collect();
         let candidates = names.into_iter().map(|name| {
             let latest = stored_version(&self.latest, name);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::selection::{Candidates, Version};
 use crate::{
     Layer,
-    documents::Document,
+    documents::{Document, Pruning},
     sources::{Histories, History},
 };
 
@@ -32,7 +32,17 @@ impl Fallbacks {
         // The previous content of a gray rule comes before the document that the rule replaces.
         earlier.sort_by_key(|document| is_gray(document) != has_gray_rule);
         let earlier = earlier.into_iter().map(Some);
-        Candidates::new([latest].into_iter().chain(earlier).chain([None, saved]))
+        match self.histories.get(name).and_then(History::pruning) {
+            Some((pruning, _)) if latest.is_none() => {
+                Candidates::pruned(pruning.at_ms, earlier.chain([None, saved]))
+            }
+            _ => Candidates::new([latest].into_iter().chain(earlier).chain([None, saved])),
+        }
+    }
+
+    /// The last version of each document that an apply has deleted.
+    pub(super) fn pruned(&self) -> impl Iterator<Item = (Pruning, &Arc<Document>)> {
+        self.histories.values().filter_map(History::pruning)
     }
 
     /// The known versions of a document, newest first.

@@ -38,6 +38,9 @@ pub(super) struct Candidates {
     chosen: usize,
     /// Why the latest version is not the chosen one.
     error: Option<Error>,
+    /// When an apply has deleted the document. It is then absent twice: in the latest state, and before
+    /// its creation.
+    pruned_at: Option<u64>,
 }
 
 impl Candidates {
@@ -53,7 +56,21 @@ impl Candidates {
             versions,
             chosen: 0,
             error: None,
+            pruned_at: None,
         }
+    }
+
+    /// The candidates of a document that an apply has deleted at a time.
+    pub(super) fn pruned(at_ms: u64, earlier: impl IntoIterator<Item = Version>) -> Self {
+        let mut candidates = Self::new(earlier);
+        candidates.versions.insert(0, None);
+        candidates.pruned_at = Some(at_ms);
+        candidates
+    }
+
+    /// Chooses the state before the document was created.
+    fn choose_uncreated(&mut self) {
+        self.chosen = self.versions.iter().rposition(Option::is_none).unwrap_or(0);
     }
 
     /// Chooses the first version that satisfies a condition, or else none.
@@ -82,6 +99,9 @@ impl Candidates {
     /// When the chosen version was written. A version of another program has no time, and counts as
     /// the newest.
     fn written_at(&self) -> Option<u64> {
+        if self.chosen == 0 && self.pruned_at.is_some() {
+            return self.pruned_at;
+        }
         self.chosen().map(|document| match document.at_ms {
             0 => u64::MAX,
             at_ms => at_ms,
@@ -137,7 +157,7 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
 
         for _ in 0..STATES_MAX {
             let documents = self.documents.iter_mut();
-            let present = documents.filter(|candidates| candidates.chosen().is_some());
+            let present = documents.filter(|candidates| candidates.written_at().is_some());
             match present.min_by_key(|candidates| Reverse(candidates.written_at())) {
                 Some(newest) => newest.chosen += 1,
                 None => break,
@@ -147,10 +167,14 @@ impl<C: FnMut(Vec<Arc<Document>>) -> Result<()>> Selection<C> {
             }
         }
 
-        [&[], last_good].into_iter().any(|wanted| {
-            self.choose(wanted);
-            self.check().is_ok()
-        })
+        self.documents
+            .iter_mut()
+            .for_each(Candidates::choose_uncreated);
+        if self.check().is_ok() {
+            return true;
+        }
+        self.choose(last_good);
+        self.check().is_ok()
     }
 
     /// Step 2. Returns the chosen versions, and why the latest version of a document is not among

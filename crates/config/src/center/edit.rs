@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     DocumentName, Error, Format, Meta, Result,
-    documents::{KeyKind, encode, sha256},
+    documents::{KeyKind, Pruning, apply_of_publication, encode, sha256},
     error::check_limit,
 };
 
@@ -91,6 +91,23 @@ impl Edit {
             Update::Set(schema) => Some(schema),
             Update::Delete => None,
         }
+    }
+
+    /// Stores the [`Pruning`] of a document with this last version, if an apply deletes it.
+    fn pruning_record(
+        &self,
+        last: u64,
+        publication: &Publication<'_>,
+        at_ms: u64,
+    ) -> Option<RequestOp> {
+        let writes = u64::try_from(self.stored.content.as_ref()?.version).ok()?;
+        let pruning = Pruning {
+            apply: apply_of_publication(publication.id)?,
+            at_ms,
+            versions: ((last + 1).saturating_sub(writes), last),
+        };
+        let key = self.name.app().prunings_prefix() + self.name.doc();
+        Some(request::put(key, serde_json::to_vec(&pruning).ok()?).op())
     }
 }
 
@@ -181,6 +198,7 @@ impl ConfigCenter {
                     request::delete_prefix(name.prefix(KeyKind::Gray)).op(),
                     record,
                 ]);
+                operations.extend(edit.pruning_record(version, publication, at_ms));
             }
         }
         Ok(Write { entry, operations })

@@ -14,6 +14,7 @@
 //! | `/config-history/v1/{ns}/{app}/{doc}/{version:020}` | metadata and content of a version |
 //! | `/config-history/v1/{ns}/{app}/{doc}!deletions` | the last [`Deletion`]s as a JSON list, latest first |
 //! | `/config-history/v1/{ns}/{app}/{doc}!replaced`, `…!replaced-schema` | the content without a version, or the schema, that an apply has replaced |
+//! | `/config-history/v1/{ns}/{app}/!pruned/{doc}` | the last apply that has deleted the document, and the versions that it had |
 //! | `/config-history/v1/{ns}/!folders/{name}` | which documents a folder has applied, and how to undo its last apply |
 //! | `/config-gray/v1/{ns}/{app}/{doc}/{rule}` | a [`GrayRule`](crate::GrayRule): a document for some instances |
 //! | `/config-listener/v1/{ns}/{app}/{instance}` | which versions an instance has applied; expires with its lease |

@@ -71,6 +71,11 @@ impl AppName {
         format!("{}/v1/{}/", kind.root(), self.ns)
     }
 
+    /// The prefix of the [`Pruning`](super::Pruning) records, each followed by its document's name.
+    pub(crate) fn prunings_prefix(&self) -> String {
+        format!("{}!pruned/", self.prefix(KeyKind::History))
+    }
+
     /// The prefix of the records of all instances that may use this application's documents.
     pub(crate) fn listeners_prefix(&self) -> String {
         let namespace = self.namespace_prefix(KeyKind::Listener);

@@ -41,10 +41,15 @@ pub(crate) fn publication_of_apply(id: u64) -> String {
     format!("{APPLY_PREFIX}{id:016x}")
 }
 
+/// The opposite of [`publication_of_apply`]. `None` for other publications.
+pub(crate) fn apply_of_publication(publication: &str) -> Option<u64> {
+    u64::from_str_radix(publication.strip_prefix(APPLY_PREFIX)?, 16).ok()
+}
+
 impl Meta {
     /// The id of the apply that has published this version, if one has.
     pub(crate) fn apply(&self) -> Option<u64> {
-        u64::from_str_radix(self.publication.strip_prefix(APPLY_PREFIX)?, 16).ok()
+        apply_of_publication(&self.publication)
     }
 }
 

@@ -2,13 +2,17 @@
 //!
 //! They are read together with the documents, because [`Config::watch`](crate::Config::watch) cannot
 //! wait for the store. Only versions since the creation of a document's key count: a deleted
-//! document must not return.
+//! document must not return. The exception is a document that an apply has pruned, because a process
+//! that rejects the apply must go back to the whole state before it.
 //!
 //! Publications are in the history of the configuration centre. Versions that other programs such
 //! as etcdctl wrote are only in the store's earlier revisions, until these are compacted. The store
 //! counts the writes of each key, which shows whether all versions were found.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use catena_client::{
     Kv, Result,
@@ -19,10 +23,11 @@ use catena_client::{
     request,
 };
 
+use super::{Scope, stored_documents::document_id};
 use crate::{
-    AppName, Format,
+    AppName, DocumentVersion, Format,
     center::HISTORY_MAX,
-    documents::{Document, KeyKind, decode},
+    documents::{Document, DocumentId, KeyKind, Pruning, decode},
 };
 
 /// The size of the versions of one document at which older ones are left out. It limits the time
@@ -46,6 +51,8 @@ pub(crate) struct History {
     /// Newest first.
     versions: Vec<Arc<Document>>,
     is_complete: bool,
+    /// Present if an apply has deleted the document.
+    pruning: Option<Pruning>,
 }
 
 impl History {
@@ -54,6 +61,7 @@ impl History {
         Self {
             versions: Vec::new(),
             is_complete: true,
+            pruning: None,
         }
     }
 
@@ -62,6 +70,7 @@ impl History {
         Self {
             versions: Vec::new(),
             is_complete: false,
+            pruning: None,
         }
     }
 
@@ -73,6 +82,11 @@ impl History {
     /// Whether these are all versions since the document was created.
     pub(crate) fn is_complete(&self) -> bool {
         self.is_complete
+    }
+
+    /// The apply that has deleted the document, and the document's last version.
+    pub(crate) fn pruning(&self) -> Option<(Pruning, &Arc<Document>)> {
+        self.pruning.zip(self.versions.first())
     }
 
     /// Declares that missing versions do not matter.
@@ -134,6 +148,7 @@ impl HistoryReader<'_> {
         let history = History {
             is_complete: self.is_complete(&versions),
             versions: versions.into_values().rev().map(Arc::new).collect(),
+            pruning: None,
         };
         Ok((self.latest.id.name, history))
     }
@@ -165,14 +180,7 @@ impl HistoryReader<'_> {
                 if entry.mod_revision < self.key.mod_revision
                     && let Some(published) = decode(&entry.value)
                 {
-                    let version = Document {
-                        id: self.latest.id.clone(),
-                        format: published.meta.format,
-                        bytes: published.content,
-                        version: published.meta.version,
-                        at_ms: published.meta.at_ms,
-                        apply: published.meta.apply(),
-                    };
+                    let version = published_document(&self.latest.id, published);
                     versions.insert(entry.mod_revision, version);
                 }
             }
@@ -221,7 +229,65 @@ impl HistoryReader<'_> {
     }
 }
 
-fn ignore_permanent(result: Result<()>) -> Result<()> {
+/// Adds the histories of the documents that an apply has pruned, if other documents have a version from it.
+pub(super) async fn read_pruned(
+    kv: &dyn Kv,
+    scope: &Scope,
+    histories: &mut Histories,
+) -> Result<()> {
+    let versions = histories.values().flat_map(History::versions);
+    let applies: BTreeSet<_> = versions.filter_map(|version| version.apply).collect();
+    if applies.is_empty() {
+        return Ok(());
+    }
+
+    for (layer, app) in &scope.apps {
+        let prefix = app.prunings_prefix();
+        let records = kv.range(request::get_prefix(prefix.clone())).await?;
+        for record in records.kvs.iter().map(KeyValue::view) {
+            let doc = String::from_utf8_lossy(&record.key[prefix.len()..]);
+            let id = document_id(*layer, app, &doc);
+            if let Ok(pruning) = serde_json::from_slice::<Pruning>(&record.value)
+                && applies.contains(&pruning.apply)
+                && !histories.contains_key(&id.name)
+                && let Ok(name) = app.document(&doc)
+            {
+                let (first, last) = pruning.versions;
+                let newest = kv.range(RangeRequest {
+                    range_end: name.history_key(last.saturating_add(1)).into(),
+                    limit: VERSIONS_MIN as i64,
+                    sort_order: SortOrder::Descend.into(),
+                    sort_target: SortTarget::Key.into(),
+                    ..request::get(name.history_key(first))
+                });
+                let entries = newest.await?.kvs;
+                let versions = entries.iter().filter_map(|kv| decode(&kv.view().value));
+                let history = History {
+                    versions: versions
+                        .map(|version| Arc::new(published_document(&id, version)))
+                        .collect(),
+                    is_complete: true,
+                    pruning: Some(pruning),
+                };
+                histories.insert(id.name, history);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn published_document(id: &DocumentId, published: DocumentVersion) -> Document {
+    Document {
+        id: id.clone(),
+        format: published.meta.format,
+        bytes: published.content,
+        version: published.meta.version,
+        at_ms: published.meta.at_ms,
+        apply: published.meta.apply(),
+    }
+}
+
+pub(super) fn ignore_permanent(result: Result<()>) -> Result<()> {
     match result {
         Err(error) if error.is_transient() => Err(error),
         Ok(()) | Err(_) => Ok(()),

@@ -35,6 +35,7 @@ use tracing::{debug, info};
 use super::{
     Histories, Scope, Source, SourceUpdate, StorePosition, StoreUpdate,
     event_queue::{Event, EventQueue},
+    history::{ignore_permanent, read_pruned},
     stored_documents::{ParsedKey, StoredDocuments},
 };
 use crate::documents::{Document, KeyKind};
@@ -464,6 +465,7 @@ async fn read_with_histories(
         histories.extend(try_join_all(batch).await?);
     }
     drop(readers);
+    ignore_permanent(read_pruned(kv, scope, &mut histories).await)?;
     Ok((stored, histories))
 }
 

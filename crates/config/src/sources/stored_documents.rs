@@ -371,7 +371,7 @@ impl StoredDocuments {
     }
 }
 
-fn document_id(layer: Layer, app: &AppName, doc: &str) -> DocumentId {
+pub(super) fn document_id(layer: Layer, app: &AppName, doc: &str) -> DocumentId {
     let name: Arc<str> = format!("{}/{doc}", app.app()).into();
     DocumentId { layer, name }
 }

@@ -27,6 +27,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(undo_loses_no_later_change),
     case!(large_apply_is_one_transaction_or_is_refused),
     case!(listener_never_sees_a_part_of_an_apply),
+    case!(new_process_that_rejects_an_apply_has_its_pruned_documents),
 ];
 
 const NEEDS_RATE: &str = r#"{"required": ["rate"]}"#;
@@ -454,4 +455,34 @@ async fn listener_never_sees_a_part_of_an_apply(fixture: &Fixture) -> Result<()>
     let seen = seen.lock().clone();
     ensure!(seen == expected, "{seen:?}");
     Ok(())
+}
+
+/// C4.
+async fn new_process_that_rejects_an_apply_has_its_pruned_documents(
+    fixture: &Fixture,
+) -> Result<()> {
+    let store = Store::of(fixture);
+    let [old, limit] = [("user/old.yaml", "old: 1"), ("user/limit.yaml", "limit: 5")];
+    store
+        .apply("shop", &[old, limit, ("user/pool.yaml", "pool: 1")])
+        .await?;
+    store
+        .apply("shop", &[limit, ("user/pool.yaml", "pool: 2")])
+        .await?;
+    store
+        .apply("shop", &[("user/pool.yaml", "pool: many")])
+        .await?;
+
+    let config = open(options(fixture.kv.clone(), fixture, "u-1")).await?;
+    let watched = config.watch::<BTreeMap<String, u32>>("")?;
+    let settings = || json!(*watched.load());
+    ensure!(
+        settings() == json!({"limit": 5, "pool": 2}),
+        "{}",
+        settings()
+    );
+
+    store.put("user/pool.yaml", "pool: 3").await?;
+    let is_pruned = async || (settings() == json!({"pool": 3})).then_some(());
+    framework::wait_until("the corrected apply is in effect", STEP_TIMEOUT, is_pruned).await
 }
