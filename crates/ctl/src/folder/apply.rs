@@ -1,6 +1,12 @@
 //! `catena apply`.
 
-use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Result, anyhow, bail};
 use catena_api::errors::PERMISSION_DENIED;
@@ -99,7 +105,7 @@ pub async fn apply(options: &ApplyOptions, modules: &[&'static dyn Module]) -> R
     let publisher = Publisher::connect(&options.store, modules).await?;
     let center = options.force.center(&publisher.center);
     let done = if options.diff {
-        job.show_differences(&center).await
+        job.show_differences(&center, &options.directory).await
     } else {
         job.run(&center, &publisher.store, options.timeout).await
     };
@@ -240,10 +246,19 @@ impl Job {
         Ok(())
     }
 
-    async fn show_differences(&self, center: &ConfigCenter) -> Result<ExitCode> {
+    /// Any file of the folder can use a value as a secret, also one that `--only` or `--undo` leaves out.
+    fn secret_keys(&self, directory: &Path, plan: &Plan) -> Result<SecretKeys> {
+        let files = Layout::read(directory)?.load(&self.apply.namespace, &BTreeSet::new())?;
+        let files = files.values().map(|file| &file.content[..]);
+        let replacements = plan.changes.iter().flat_map(|change| &change.content);
+        let versions = replacements.flat_map(|both| both.before.iter().chain(&both.after));
+        let contents = files.chain(versions.map(|version| &version.content[..]));
+        Ok(SecretKeys::of(contents))
+    }
+
+    async fn show_differences(&self, center: &ConfigCenter, directory: &Path) -> Result<ExitCode> {
         let plan = self.plan(center).await?;
-        let contents = self.files().map(|(_, content)| content);
-        let keys = SecretKeys::of(contents.chain(plan.changes.iter().map(replaced_content)));
+        let keys = self.secret_keys(directory, &plan)?;
         for change in &plan.changes {
             crate::print(&printable(&heading(change)));
             for line in setting_lines(change, &keys) {

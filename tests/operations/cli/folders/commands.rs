@@ -216,3 +216,19 @@ async fn identity_for_ci_applies_its_applications_and_does_nothing_else() {
         assert_has(&team.expect(1, line), "permission denied");
     }
 }
+
+#[tokio::test]
+async fn diff_masks_a_value_that_any_file_uses_as_a_secret() {
+    let team = Team::start(1).await;
+    team.write("config/shop/app.yaml", "password: ${db}");
+    for value in ["hunter1", "hunter2"] {
+        team.write("config/_shared/values.yaml", &format!("db: {value}"));
+        team.expect(0, "apply config");
+    }
+
+    team.write("config/_shared/values.yaml", "db: hunter3");
+    for flag in ["--undo", "--only=_shared"] {
+        let diff = team.expect(3, &format!("apply config --diff {flag}"));
+        assert!(diff.contains("db = ") && !diff.contains("hunter"), "{diff}");
+    }
+}
