@@ -1,13 +1,17 @@
 //! [`Connector`]: opens connections to instances, over TCP or TLS.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use catena_batched_io::BatchedStream;
 use catena_util::error_chain;
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
-use tokio::time::Instant;
+use tokio::{net::TcpStream, time::Instant};
 use tower::ServiceExt;
 
 use crate::{
@@ -59,11 +63,7 @@ impl Connector {
                 false => None,
             };
 
-            let uri = Uri::try_from(format!("http://{}", endpoint.address()));
-            let uri = uri.map_err(|error| error_chain(&error))?;
-            let stream = self.tcp.clone().oneshot(uri).await;
-            let stream = stream.map_err(|error| error_chain(&error))?;
-            let stream = BatchedStream::new(stream.into_inner());
+            let stream = BatchedStream::new(self.connect_tcp(endpoint).await?);
             let Some(tls) = tls else {
                 return Ok(Stream::Plain(stream));
             };
@@ -72,6 +72,20 @@ impl Connector {
             let stream = stream.map_err(|error| error_chain(&error))?;
             Ok(Stream::Tls(Box::new(stream)))
         })
+    }
+
+    async fn connect_tcp(&self, endpoint: &Endpoint<'_>) -> Result<TcpStream, String> {
+        // Most instances have an IP address, which needs neither a URI nor a list of attempts.
+        if let Ok(ip) = endpoint.host.parse::<IpAddr>() {
+            let stream = TcpStream::connect(SocketAddr::new(ip, endpoint.port)).await;
+            let stream = stream.and_then(|stream| stream.set_nodelay(true).map(|()| stream));
+            return stream.map_err(|error| format!("tcp connect error: {error}"));
+        }
+
+        let uri = Uri::try_from(format!("http://{}", endpoint.address()));
+        let uri = uri.map_err(|error| error_chain(&error))?;
+        let stream = Box::pin(self.tcp.clone().oneshot(uri)).await;
+        Ok(stream.map_err(|error| error_chain(&error))?.into_inner())
     }
 }
 
