@@ -198,6 +198,7 @@ impl App {
         self.inner.upstreams.start(|| {
             let id = self.caller_id();
             let mut store = StoreOptions::new(self.kv(), &settings.namespace, &settings.name, &id);
+            store.profile.clone_from(&settings.profile);
             store.last_good = settings.cache_file_for(&format!("{}.{TABLE}", settings.name));
 
             let documents = Documents {

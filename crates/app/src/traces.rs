@@ -20,8 +20,21 @@ impl App {
         self.inner.settings.tls.channel_options()
     }
 
+    /// The tracer for the calls that this process passes on for an instance of another program.
+    #[doc(hidden)]
+    pub fn trace_calls_of(&self, service: &str, id: &str) -> Result<Tracer, StartError> {
+        let tracer = self.tracer(service);
+        tracer.set_instance(id);
+        self.start_exporter_as(true)?;
+        Ok(tracer)
+    }
+
     /// Starts the exporter with the first service. A program that serves nothing has no spans.
     pub(crate) fn start_exporter(&self) -> Result<(), StartError> {
+        self.start_exporter_as(false)
+    }
+
+    fn start_exporter_as(&self, is_proxy: bool) -> Result<(), StartError> {
         let (inner, mut running) = (&self.inner, self.inner.running.lock());
         if running.exporter.is_none() && !inner.draining.is_cancelled() {
             let process = Process {
@@ -38,6 +51,7 @@ impl App {
                     .unwrap_or_default(),
                 machine: inner.settings.host.clone().unwrap_or_else(host_name),
                 metrics: self.metrics(),
+                is_proxy,
             };
 
             let exporter = Exporter::start(&inner.settings.traces, process);

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `modules` | the list of built-in services |
 //! | `run` | `catena run`: the services; `catena config explain`; `catena routes` |
-//! | `up`, `dev`, `local` | a local cluster of several processes; everything in one process |
+//! | `up`, `dev`, `local` | a local cluster of several processes; everything in one process, with a team's programs |
 //! | `register` | `catena register`: keeps a program in another language registered |
 //! | `new` | `catena new`: creates the package of a service |
 //! | `doctor` | `catena doctor`: checks what `catena run` would start |
@@ -71,7 +71,10 @@ enum Command {
     /// Set up a cluster of several machines, with TLS and authentication on every port
     #[command(subcommand)]
     Cluster(catena_deploy::ClusterCommand),
-    /// Start a store and all services in one process, with temporary data
+    /// Start a store, the services and your own programs, with temporary data
+    ///
+    /// If the file catena.yaml names your programs and your folder of documents, this command starts
+    /// them, and restarts or applies them after each edit.
     Dev(dev::Options),
     /// Place a stream of orders through a gateway, and show their progress
     ///

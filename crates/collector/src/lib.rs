@@ -26,7 +26,7 @@ pub mod traces;
 
 pub use client::{Client, with_gaps};
 pub use history::ProcessReport;
-pub use module::CollectorModule;
+pub use module::{CollectorModule, WithoutDefaultObjective};
 pub use relay::Relay;
 pub use time::parse_time;
 

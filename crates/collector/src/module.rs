@@ -105,6 +105,11 @@ fn sqlite_url(url: &str) -> Result<String, String> {
     (is_file.then(|| url.to_owned())).ok_or_else(|| "expected sqlite:FILE".to_owned())
 }
 
+/// Tells a collector that only the objectives in documents apply. Under `catena dev`, requests wait for
+/// restarts and streams are cut, which the default objective would report.
+#[derive(Clone, Copy, Debug)]
+pub struct WithoutDefaultObjective;
+
 /// The collector.
 pub struct CollectorModule;
 
@@ -223,8 +228,14 @@ impl Module for CollectorModule {
             .without_traces();
 
         let service = traces::add_to(service, context, spans, history);
+        let has_default = context.argument::<WithoutDefaultObjective>().is_err();
         let served = context.serve_with_documents(service, Objectives::read, move |_, it| {
-            alerts.set_objectives(it.tables.clone());
+            let objectives = it.tables.clone();
+            alerts.set_objectives(if has_default {
+                objectives
+            } else {
+                objectives.without_default()
+            });
         });
         let running = served.await?;
         if let Some(file) = file {

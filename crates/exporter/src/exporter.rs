@@ -51,6 +51,9 @@ pub struct Process {
     pub machine: String,
     /// The metrics of the process.
     pub metrics: Arc<metrics::Registry>,
+    /// Whether the process only passes on the calls of another program. Its reports then have only the
+    /// figures of those calls, because its CPU time and its version are not the program's.
+    pub is_proxy: bool,
 }
 
 /// Exports until it is stopped or dropped.
@@ -290,6 +293,15 @@ async fn send_reports(process: Arc<Process>, collector: Arc<Collector>, started:
 }
 
 fn next_report(process: &Process, started: Duration) -> Report {
+    let of_operations = Report {
+        series: report::series(process.recorder.take_figures()),
+        machine: process.machine.clone(),
+        ..Report::default()
+    };
+    if process.is_proxy {
+        return of_operations;
+    }
+
     let instances = process
         .recorder
         .origins()
@@ -303,14 +315,12 @@ fn next_report(process: &Process, started: Duration) -> Report {
 
     Report {
         instances: instances.filter(|it| !it.id.is_empty()).collect(),
-        series: report::series(process.recorder.take_figures()),
         metrics: report::metrics(
             &process
                 .metrics
                 .render_some(report::is_reported)
                 .unwrap_or_default(),
         ),
-        machine: process.machine.clone(),
-        is_last: false,
+        ..of_operations
     }
 }

@@ -1,6 +1,6 @@
 //! [`RemoteStore`]: a store in other processes, which can use TLS and passwords.
 
-use std::fmt;
+use std::{fmt, net::SocketAddr};
 
 use anyhow::{Context, Result, anyhow};
 use catena_client::Remote;
@@ -36,6 +36,16 @@ impl RemoteStore {
     pub fn uses_tls(&self) -> bool {
         let mut endpoints = self.endpoints.iter();
         endpoints.any(|endpoint| endpoint.starts_with("https://"))
+    }
+
+    /// Whether all endpoints are on a loopback address.
+    pub fn is_on_loopback(&self) -> bool {
+        self.endpoints.iter().all(|endpoint| {
+            let address = endpoint.rsplit(['/', '@']).find(|part| !part.is_empty());
+            let address = address.unwrap_or_default();
+            let parsed = address.parse::<SocketAddr>();
+            address.starts_with("localhost:") || parsed.is_ok_and(|it| it.ip().is_loopback())
+        })
     }
 
     /// The store at only one of its endpoints.

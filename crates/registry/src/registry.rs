@@ -401,7 +401,7 @@ impl Registry {
     /// for the programs that use them. Otherwise like [`register`](Registrar::register).
     ///
     /// Discovery ignores the copies, so callers in other namespaces do not find the instance.
-    /// Copies in the plain layout are the exception: they are entries like any other. The copies
+    /// The copies
     /// for go-zero have the prefix `{service}.rpc/`, after the key that its tool goctl generates
     /// for a service.
     pub async fn register_with_copies(

@@ -3,11 +3,13 @@
 //! A document only chooses among the built-in services and the commands of the scaler's own file.
 //! So whoever can write to the store cannot run other programs on this machine.
 
-use std::{collections::BTreeMap, net::TcpListener, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
-use anyhow::{Context, Result, bail};
-use catena_app::module::{Module, Source, Values, nearest, program::Program};
-use serde::Deserialize;
+use anyhow::{Result, bail};
+use catena_app::module::{
+    Module, Source, Values, nearest,
+    program::{Description, Program},
+};
 use tokio::process::Command;
 
 /// An instance has this much longer than the command that it wraps, to drain and deregister.
@@ -16,48 +18,31 @@ const DRAIN_TIME: Duration = Duration::from_secs(10);
 /// The settings that `catena register` needs to reach the store.
 const STORE_SETTINGS: [&str; 5] = ["endpoints", "namespace", "cacert", "cert", "key"];
 
-/// An entry of `--scaler-commands`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Entry {
-    #[serde(deserialize_with = "catena_util::de::words")]
-    command: Vec<String>,
-    scheme: Option<String>,
-    health: Option<String>,
-}
+/// The further settings that it needs for the calls and the settings of a program.
+const CALLER_SETTINGS: [&str; 4] = [
+    "services-ca",
+    "services-cert",
+    "services-key",
+    "config-keys",
+];
 
 /// Reads `--scaler-commands`.
-pub(crate) fn read_commands(path: Option<String>) -> Result<BTreeMap<String, Entry>, String> {
+pub(crate) fn read_commands(path: Option<String>) -> Result<BTreeMap<String, Description>, String> {
     let Some(path) = path else {
         return Ok(BTreeMap::new());
     };
 
     let invalid = |problem: String| format!("cannot use --scaler-commands {path}: {problem}");
     let text = catena_text::read_file(&path).map_err(|error| invalid(error.to_string()))?;
-    let entries: BTreeMap<String, Entry> =
+    let entries: BTreeMap<String, Description> =
         serde_yaml_ng::from_str(&text).map_err(|error| invalid(error.to_string()))?;
     for (name, entry) in &entries {
-        if entry.command.is_empty() {
+        entry
+            .check()
+            .map_err(|fault| invalid(format!("{name}.{fault}")))?;
+        if entry.port.is_some() {
             return Err(invalid(format!(
-                "{name}.command: expected a program and its arguments"
-            )));
-        }
-        if !matches!(
-            entry.scheme.as_deref(),
-            None | Some("http" | "https" | "grpc" | "grpcs")
-        ) {
-            return Err(invalid(format!(
-                "{name}.scheme: expected http, https, grpc or grpcs"
-            )));
-        }
-
-        if entry
-            .health
-            .as_ref()
-            .is_some_and(|it| !it.starts_with('/') && it != "tcp" && it != "grpc")
-        {
-            return Err(invalid(format!(
-                "{name}.health: expected tcp, grpc, or a path such as /healthz"
+                "{name}.port: each instance gets a free port: remove this key"
             )));
         }
     }
@@ -67,7 +52,7 @@ pub(crate) fn read_commands(path: Option<String>) -> Result<BTreeMap<String, Ent
 pub(crate) struct Launcher {
     /// The `catena` program. Its path is read once, because an upgrade can replace the file.
     pub(crate) program: PathBuf,
-    pub(crate) commands: BTreeMap<String, Entry>,
+    pub(crate) commands: BTreeMap<String, Description>,
     pub(crate) modules: &'static [&'static dyn Module],
     /// The settings of this process.
     pub(crate) values: Values,
@@ -86,8 +71,12 @@ impl Launcher {
                 .filter(|it| it.is_local() && !it.is_entry_point())
         };
 
+        let mut stop_timeout = self.stop_timeout;
         if let Some(entry) = self.commands.get(service) {
-            self.register(&mut command, service, id, entry)?;
+            if let Some(own) = &entry.stop_timeout {
+                stop_timeout = catena_text::duration(own)?;
+            }
+            self.register(&mut command, service, id, entry);
         } else if let Some(module) = built_in().find(|it| it.registered_name() == service) {
             self.run(&mut command, module.name(), id);
         } else if self
@@ -111,10 +100,7 @@ impl Launcher {
             }
         }
 
-        Ok(Program::start(
-            &mut command,
-            self.stop_timeout + DRAIN_TIME,
-        )?)
+        Ok(Program::start(&mut command, stop_timeout + DRAIN_TIME)?)
     }
 
     /// A built-in service gets the file, the variables and the flags of this process. Flags become
@@ -131,40 +117,28 @@ impl Launcher {
         ]);
     }
 
-    fn register(
-        &self,
-        command: &mut Command,
-        service: &str,
-        id: &str,
-        entry: &Entry,
-    ) -> Result<()> {
-        let free = TcpListener::bind(self.address(0)).and_then(|it| it.local_addr());
-        let port = free
-            .with_context(|| format!("cannot find a free port on {}", self.host))?
-            .port();
+    fn register(&self, command: &mut Command, service: &str, id: &str, entry: &Description) {
+        let mut names = STORE_SETTINGS.to_vec();
+        if !entry.calls.is_empty() || entry.settings.is_some() {
+            names.extend(CALLER_SETTINGS);
+        }
+        let settings = names.iter().filter_map(|name| self.values.given(name));
+        command.envs(settings.map(|it| (it.variable(), &it.text)));
+        command.envs(entry.missing_variables());
 
-        let store = STORE_SETTINGS
-            .iter()
-            .filter_map(|name| self.values.given(name));
-        let scheme = entry.scheme.as_deref().unwrap_or("http");
-        let filled = |text: &String| {
-            text.replace("{host}", &self.host)
-                .replace("{port}", &port.to_string())
-        };
-
-        command
-            .envs(store.map(|it| (it.variable(), &it.text)))
-            .envs([("HOST", self.host.clone()), ("PORT", port.to_string())])
-            .args(["register", service, "--id", id])
-            .arg(format!("--url={scheme}://{}", self.address(port)))
-            .arg(format!(
-                "--stop-timeout={}ms",
-                self.stop_timeout.as_millis()
-            ))
-            .args(entry.health.iter().map(|check| format!("--health={check}")))
-            .arg("--")
-            .args(entry.command.iter().map(filled));
-        Ok(())
+        command.args(["register", service, "--id", id]);
+        command.args(entry.flags());
+        if !entry.worker {
+            command.arg(format!("--url={}://{}", entry.scheme(), self.address(0)));
+        }
+        if entry.stop_timeout.is_none() {
+            let millis = self.stop_timeout.as_millis();
+            command.arg(format!("--stop-timeout={millis}ms"));
+        }
+        if let Some(dir) = &entry.dir {
+            command.arg("--dir").arg(dir);
+        }
+        command.arg("--").args(&entry.command);
     }
 
     fn address(&self, port: u16) -> String {

@@ -154,17 +154,13 @@ fn with_generated_code(name: &'static str) -> Result<PathBuf, MissingProgram> {
     Ok(dir.join(name))
 }
 
-/// Returns the service in `docs/examples/go`, building it if necessary.
-pub fn go_example() -> Result<Tool, MissingProgram> {
-    go_example_program("greeter")
-}
-
 /// Returns the project in `docs/examples/go/todo`, building it if necessary.
 pub fn gin_example() -> Result<Tool, MissingProgram> {
-    go_example_program("todo")
+    Ok(Tool::new(go_examples()?.join("todo")))
 }
 
-fn go_example_program(name: &str) -> Result<Tool, MissingProgram> {
+/// Returns the directory with the programs of `docs/examples/go`, building them if necessary.
+pub fn go_examples() -> Result<PathBuf, MissingProgram> {
     let module = root().join("docs/examples/go");
     let built = pin(&module).and_then(|pin| {
         install_once("go-example", &pin, |dir| {
@@ -172,12 +168,11 @@ fn go_example_program(name: &str) -> Result<Tool, MissingProgram> {
             go.current_dir(&module)
                 .args(["build", "-trimpath", "-buildvcs=false", "-o"])
                 .arg(dir)
-                .args([".", "./todo"]);
+                .args(["./api", "./etcd-client", "./prices", "./reporter", "./todo"]);
             run_install_command(go, "go")
         })
     });
-    let dir = built.map_err(|error| MissingProgram::new("the example in Go", error))?;
-    Ok(Tool::new(dir.join(name)))
+    built.map_err(|error| MissingProgram::new("the examples in Go", error))
 }
 
 /// The checksums of a Go module's dependencies and all its sources, up to one folder deep.

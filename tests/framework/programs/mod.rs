@@ -53,7 +53,7 @@ pub use envoy::envoy;
 pub use etcd::{Programs, Release};
 pub use faketime::faketime_library;
 pub use go::{
-    RegistryLibrary, etcd_benchmark, gin_example, go_example, go_frameworks, go_instances,
+    RegistryLibrary, etcd_benchmark, gin_example, go_examples, go_frameworks, go_instances,
     grpc_gateway, grpcurl,
 };
 pub(crate) use install::install_time;

@@ -220,11 +220,7 @@ fn names_that_match_nothing_and_doubtful_units_get_warnings() {
             "/ping?",
         ),
         ("shop", DENY_ADMIN, "publish it in the application mesh"),
-        (
-            "mesh@prod",
-            DENY_ADMIN,
-            "publish it in the application mesh",
-        ),
+        ("shop@eu", "pool: 4", "only a program with --profile eu"),
         ("order", "order: {ttl: 5s}", "reads no documents"),
         (
             "--namespace=defualt gateway",
@@ -240,6 +236,8 @@ fn names_that_match_nothing_and_doubtful_units_get_warnings() {
         });
         system.succeed(&format!("ctl config rm {target}"));
     }
+
+    system.assert_refused("mesh@prod d.yaml", DENY_ADMIN, "read no profile");
 
     let response = system.put_over_http("shop/d.yaml", DENY_ADMIN);
     assert!(

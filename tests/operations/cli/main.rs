@@ -28,6 +28,7 @@ mod member;
 mod mistakes;
 mod open_ports;
 mod package;
+mod programs;
 mod signals;
 mod snapshot;
 mod store_security;

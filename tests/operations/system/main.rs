@@ -11,6 +11,7 @@ mod console;
 mod fixture;
 mod gateway;
 mod gin_project;
+mod go_project;
 mod load;
 mod mesh;
 mod network;
@@ -95,6 +96,7 @@ fn main() -> ExitCode {
     regions::add(&mut suite);
     own_services::add(&mut suite);
     gin_project::add(&mut suite);
+    go_project::add(&mut suite);
     orders::servers::add(&mut suite);
     observe::skywalking::add(&mut suite);
 

@@ -1,11 +1,11 @@
-//! A team's own services beside the built-in ones: the example in Go, and a clash of names.
+//! A team's own services beside the built-in ones: the example with etcd's client, and a clash of names.
 
 use std::fs;
 
 use anyhow::{Result, ensure};
 use framework::{
     Cluster, Setup, Suite, Target, Tool, case, free_port,
-    programs::{Release, go_example, root},
+    programs::{Release, go_examples, root},
     with_time_limit,
 };
 use serde_json::json;
@@ -23,7 +23,8 @@ pub(crate) fn add(suite: &mut Suite) {
 
 #[tokio::main(flavor = "current_thread")]
 async fn run_go_example(is_embedded: bool) -> Result<()> {
-    let (greeter, dir) = (go_example()?, tempfile::tempdir()?);
+    let greeter = Tool::new(go_examples()?.join("etcd-client"));
+    let dir = tempfile::tempdir()?;
     let [gateway, user, client, peer] = [(); 4].map(|()| format!("127.0.0.1:{}", free_port()));
     let mut args = vec![
         "run".to_owned(),
@@ -68,7 +69,7 @@ async fn run_go_example(is_embedded: bool) -> Result<()> {
     .await
 }
 
-/// The steps of `docs/services/go.md`.
+/// The steps of `docs/services/etcd-clients.md`.
 async fn follow_the_manual(ctl: &Tool, greeter: &Tool, gateway: &Gateway) -> Result<()> {
     let publish = async |application: &str, document: &str, text: &str| {
         let put = ["config", "put", application, document, "-"];
@@ -92,7 +93,7 @@ async fn follow_the_manual(ctl: &Tool, greeter: &Tool, gateway: &Gateway) -> Res
         .data(201)?;
     let running = greeter.spawn::<&str>(&[])?;
     running.wait_for_output("registered as").await?;
-    let routes = fs::read_to_string(root().join("docs/examples/go/routes.yaml"))?;
+    let routes = fs::read_to_string(root().join("docs/examples/go/etcd-client/routes.yaml"))?;
     publish("gateway", "routes.yaml", &routes).await?;
     expect_greeting("Hello, Alice").await?;
     assert_eq!(gateway.get("/greet/2").await?.status, 404);

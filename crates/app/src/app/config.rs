@@ -59,14 +59,22 @@ impl App {
             _ => self.instance_id(0),
         };
 
-        let config = Config::open(ConfigOptions {
-            store: Some(self.documents_of(&settings.name, &instance)),
-            keys: settings.keyring.clone(),
-            ..self.local_config()
-        });
-        let config = config.await?;
+        let config = Config::open(self.config_options(&instance)).await?;
         self.close_on_stop(&config);
         Ok(config)
+    }
+
+    /// The sources of the program's configuration, for the instance with this id.
+    #[doc(hidden)]
+    pub fn config_options(&self, instance: &str) -> ConfigOptions {
+        let settings = &self.inner.settings;
+        let mut store = self.documents_of(&settings.name, instance);
+        store.profile.clone_from(&settings.profile);
+        ConfigOptions {
+            store: Some(store),
+            keys: settings.keyring.clone(),
+            ..self.local_config()
+        }
     }
 
     /// How an instance of this process follows the documents of an application.
@@ -82,7 +90,8 @@ impl App {
 
     /// Closes a configuration at the end of shutdown. This also deletes the record in the store
     /// that says which versions of the documents this instance has applied.
-    pub(crate) fn close_on_stop(&self, config: &Config) {
+    #[doc(hidden)]
+    pub fn close_on_stop(&self, config: &Config) {
         let config = config.clone();
         self.on_stop(async move {
             if let Err(error) = config.close().await {

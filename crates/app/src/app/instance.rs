@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use catena_registry::{Endpoint, Instance, RegisterOptions, Scheme, ServiceName};
+use catena_registry::{Endpoint, Instance, Layout, RegisterOptions, Scheme, ServiceName};
 
 use super::App;
 use crate::{
@@ -55,6 +55,14 @@ impl App {
 
         let defaults = RegisterOptions::default();
         let layouts = own.layouts.clone().or(settings.layouts);
+        if own.namespace != "default" && layouts.iter().flatten().any(|it| *it != Layout::Native) {
+            tracing::warn!(
+                namespace = own.namespace,
+                "the layouts of other frameworks have no namespaces, so their clients in all \
+                 environments can call this instance"
+            );
+        }
+
         Ok(Registrant {
             registry: self.registry(),
             instance,

@@ -81,7 +81,7 @@ const fn file(name: &'static str, help: &'static str) -> Key {
 }
 
 /// The settings of a program's main service. In `catena run`, each service has its own.
-static SERVICE: [Field; 5] = [
+static SERVICE: [Field; 6] = [
     Field {
         topic: "Service",
         key: LISTEN,
@@ -111,6 +111,17 @@ static SERVICE: [Field; 5] = [
         key: LAYOUTS.default(""),
         get: |_| String::new(),
         set: |s, text| s.layouts = parse::layouts(text).ok(),
+    },
+    Field {
+        topic: "Service",
+        key: Key::new(
+            "profile",
+            "NAME",
+            "Also use the documents of the application NAME@PROFILE, which override those of NAME",
+        )
+        .parse(parse::namespace),
+        get: |s| s.profile.clone().unwrap_or_default(),
+        set: |s, text| s.profile = optional(text),
     },
 ];
 

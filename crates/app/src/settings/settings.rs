@@ -43,6 +43,7 @@ pub struct Settings {
     pub(crate) is_store_embedded: bool,
     pub(crate) tls: TlsSettings,
     pub(crate) namespace: String,
+    pub(crate) profile: Option<String>,
     pub(crate) cache_file: Option<PathBuf>,
     pub(crate) keyring: Keyring,
     pub(crate) ttl: Duration,
@@ -98,6 +99,7 @@ impl Settings {
             is_store_embedded: false,
             tls: TlsSettings::default(),
             namespace: "default".to_owned(),
+            profile: None,
             cache_file: None,
             keyring: Keyring::default(),
             ttl: Duration::from_secs(10),
@@ -284,6 +286,13 @@ impl Settings {
     #[must_use]
     pub fn namespace(mut self, namespace: &str) -> Self {
         self.namespace = namespace.to_owned();
+        self
+    }
+
+    /// Sets the profile. The documents of the application `NAME@PROFILE` then override those of `NAME`.
+    #[must_use]
+    pub fn profile(mut self, profile: &str) -> Self {
+        self.profile = Some(profile.to_owned()).filter(|profile| !profile.is_empty());
         self
     }
 

@@ -37,15 +37,26 @@ impl ServiceFlags {
     /// The settings of `catena run` for services that keep their data in `dir`. Prints a warning
     /// for each variable that has no effect, and the names of the variables in use.
     pub(crate) fn values(&self, mode: Mode, dir: &Path) -> Result<Values> {
+        self.values_over(all_settings(), mode, dir, crate::print)
+    }
+
+    /// Like [`values`](Self::values). Variables and flags override what `base` has from a file.
+    pub(crate) fn values_over(
+        &self,
+        base: Values,
+        mode: Mode,
+        dir: &Path,
+        print: impl Fn(&str),
+    ) -> Result<Values> {
         let variables = module::variables().map_err(anyhow::Error::msg)?;
-        let (values, warnings) = self.read(mode, dir, &variables)?;
+        let (values, warnings) = self.read(base, mode, dir, &variables)?;
         for warning in warnings {
             crate::print_to_stderr(format_args!("warning: {warning}"));
         }
         let origins = values.iter().map(|setting| setting.origin.as_str());
         let used: Vec<&str> = origins.filter(|it| it.starts_with("CATENA_")).collect();
         if !used.is_empty() {
-            crate::print(&format!("settings from variables: {}", used.join(", ")));
+            print(&format!("settings from variables: {}", used.join(", ")));
         }
         Ok(values)
     }
@@ -53,13 +64,13 @@ impl ServiceFlags {
     /// The settings with these environment variables, and the warnings.
     pub(super) fn read(
         &self,
+        mut given: Values,
         mode: Mode,
         dir: &Path,
         variables: &[(String, String)],
     ) -> Result<(Values, Vec<String>)> {
         let mut others = variables.to_vec();
         let mut warnings = remove_flag_variables(mode, &mut others);
-        let mut given = all_settings();
         // A variable that resembles no setting can be meant for another program.
         given.read_variables(&others, |name| {
             module::nearest(name, all_settings().iter().map(Setting::variable)).is_none()

@@ -16,7 +16,5 @@ mod tests;
 pub(crate) use commands::command_lines;
 pub(crate) use examples::examples;
 pub(crate) use flags::{ServiceFlags, misplaced_flag};
-#[cfg(test)]
-pub(crate) use ports::ReservedPort;
-pub(crate) use ports::{Address, ServicePorts};
+pub(crate) use ports::{Address, ReservedPort, ServicePorts, use_free_ports};
 pub(crate) use settings::{Mode, is_passed_on};

@@ -59,6 +59,16 @@ pub(super) fn move_defaults(values: &mut Values, offset: u16) -> Result<()> {
     Ok(())
 }
 
+/// Gives each service a free port, unless the user has set its address.
+pub(crate) fn use_free_ports(values: &mut Values) {
+    for module in modules::started(values) {
+        let name = listen_setting(module);
+        if values.given(&name).is_none() {
+            values.set(&name, "127.0.0.1:0", Source::Flag, &name);
+        }
+    }
+}
+
 /// The address of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Address {

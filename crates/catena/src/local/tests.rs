@@ -15,7 +15,12 @@ fn read(mode: Mode, flags: &str, variables: &str) -> Result<(Values, Vec<String>
     let matches = command.try_get_matches_from(flags.split_whitespace())?;
     let variables = variables.split(' ').filter_map(|it| it.split_once('='));
     let variables = Vec::from_iter(variables.map(|(name, text)| (name.into(), text.into())));
-    ServiceFlags::from_arg_matches(&matches)?.read(mode, Path::new("data"), &variables)
+    ServiceFlags::from_arg_matches(&matches)?.read(
+        crate::run::settings::all_settings(),
+        mode,
+        Path::new("data"),
+        &variables,
+    )
 }
 
 fn values(flags: &str, variables: &str) -> Values {

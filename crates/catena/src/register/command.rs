@@ -1,26 +1,19 @@
 //! The command itself: the order of start and shutdown.
 
-use std::{future::pending, process::ExitCode, sync::Arc, time::Duration};
+use std::{convert::Infallible, future::pending, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
-use catena_app::module::program::{Program, exit_code, is_terminated};
+use catena_app::{
+    App,
+    module::program::{Program, exit_code, is_terminated},
+};
 use catena_client::Kv;
-use catena_collector::Relay;
-use catena_mesh::ControlPlane;
 use catena_mesh_control::Sidecar;
-use catena_registry::{
-    Endpoint, Finishing, Registration, RegistrationState, Registry, Scheme, Status,
-};
+use catena_registry::{Endpoint, Finishing, Registration, RegistrationState, Scheme, Status};
 use catena_util::platform::connections_at;
-use tokio::{
-    process::Command,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
-use super::{
-    bypass,
-    options::{Options, Settings, given},
-};
+use super::{Options, Settings, Surroundings, bypass};
 use crate::{
     remote_store::{PERMISSION_DENIED, RemoteStore},
     shutdown::{StopRequests, restart},
@@ -50,81 +43,40 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
     let store = Arc::new(settings.store.connect()?);
     catena_telemetry::log::init(&settings.log)?;
 
-    let registry = Registry::new(store.clone(), settings.registry.clone())?;
+    let app = settings.app(store.clone())?;
     let mut signals = StopRequests::listen()?;
-    let relay = start_relay(store.clone(), &registry, &settings).await?;
-    let mut sidecar = None;
-    if let Some(mesh) = &settings.mesh {
-        let plane = ControlPlane::new(
-            store.clone(),
-            registry.clone(),
-            &settings.registry.namespace,
-        );
+    let mut surroundings = tokio::select! {
+        started = Surroundings::start(&app, &settings) => started?,
+        _request = signals.next() => {
+            app.shut_down().await;
+            return Ok(ExitCode::SUCCESS);
+        }
+    };
+    settings.health.certificate = surroundings.sidecar.as_ref().and_then(Sidecar::certificate);
 
-        let start = Sidecar::start(
-            &mesh.token_file,
-            plane,
-            &settings.instance,
-            mesh.envoy.clone(),
-        );
-        tokio::select! {
-            started = start => sidecar = Some(started?),
-            _request = signals.next() => return Ok(ExitCode::SUCCESS),
+    let start = |command| surroundings.start_program(command, &settings);
+    let mut program = match surroundings.command(&settings).map(start).transpose() {
+        Ok(program) => program,
+        Err(error) => {
+            app.shut_down().await;
+            return Err(error);
         }
-    }
-    settings.health.certificate = sidecar.as_ref().and_then(Sidecar::certificate);
-
-    let start = |(name, arguments)| {
-        let mut command = Command::new(name);
-        if let Some(relay) = &relay {
-            command.envs(relay.variables(&settings.instance, variable));
-        }
-        if let Some(sidecar) = &sidecar {
-            // The token is for this process: a program on `catena-app` would join the mesh itself.
-            command.env_remove("CATENA_MESH_TOKEN");
-            command.envs(sidecar.variables.clone());
-        }
-        Program::start(command.args(arguments), settings.stop_timeout)
     };
 
-    let mut program = settings.command.split_first().map(start).transpose()?;
     let mut registration = None;
     let end = tokio::select! {
-        Err(error) = keep_registered(&registry, &settings, &mut registration) => return Err(error),
+        Err(error) = keep_registered(&app, &settings, &mut registration) => return Err(error),
         _request = signals.next() => End::Signal,
         () = exited(program.as_mut()) => End::CommandExited,
-        () = failed(sidecar.as_mut()) => End::EnvoyExited,
+        () = failed(surroundings.sidecar.as_mut()) => End::EnvoyExited,
         () = renewed(&*store, &settings) => End::CertificatesRenewed,
         () = bypassed(&settings) => End::Bypass,
     };
 
     let shutdown = async {
-        let mut drained = None;
-        if let (Some(registration), End::Signal | End::CertificatesRenewed) = (&registration, end) {
-            drained = tokio::select! {
-                is_drained = drain(registration, settings.drain_delay) => is_drained.then_some(registration),
-                () = exited(program.as_mut()) => None,
-            };
-        }
-
-        let code = if let Some(registration) = drained {
-            let endpoint = &settings.health.endpoint;
-            let code = tokio::select! {
-                biased;
-                code = stop(program.as_mut(), end) => code,
-                never = registration.report_finishing(|| still_open(endpoint)) => match never {},
-            };
-            deregister(&registry).await;
-            code
-        } else {
-            deregister(&registry).await;
-            stop(program.as_mut(), end).await
-        };
-
-        // The program may call other services until it has exited.
-        if let Some(sidecar) = sidecar {
-            sidecar.stop().await;
-        }
+        let code = leave(registration, program.as_mut(), &settings, end).await;
+        surroundings.stop().await;
+        app.shut_down().await;
         match end {
             End::Signal | End::CommandExited => code,
             End::CertificatesRenewed => Err(restart()).context("cannot start again"),
@@ -142,38 +94,54 @@ pub(crate) async fn run(options: Options) -> Result<ExitCode> {
     }
 }
 
-/// Starts the relay to the collector, unless there is no command, or it has an OTLP endpoint.
-async fn start_relay(
-    store: Arc<dyn Kv>,
-    registry: &Registry,
+/// Drains the instance, stops the program, and deregisters. Returns the exit code of this process.
+async fn leave(
+    registration: Option<Registration>,
+    mut program: Option<&mut Program>,
     settings: &Settings,
-) -> Result<Option<Relay>> {
-    if settings.command.is_empty() || !Relay::is_needed(variable).await {
-        return Ok(None);
+    end: End,
+) -> Result<ExitCode> {
+    let endpoint = settings.port.as_ref().map(|port| &port.endpoint);
+    let mut drained = None;
+    if let (Some(registration), End::Signal | End::CertificatesRenewed) = (&registration, end) {
+        // A worker has no callers to wait for.
+        let delay = endpoint.map_or(Duration::ZERO, |_| settings.drain_delay);
+        drained = tokio::select! {
+            is_drained = drain(registration, delay) => is_drained.then_some(registration),
+            () = exited(program.as_deref_mut()) => None,
+        };
     }
-    let (namespace, tls) = (&settings.registry.namespace, settings.health.tls.clone());
-    let relay = Relay::start(store, registry.clone(), namespace, tls).await;
-    Ok(Some(relay.context(
-        "cannot listen on 127.0.0.1 for the spans of the command",
-    )?))
+
+    let Some(drained) = drained else {
+        deregister(registration).await;
+        return stop(program, end).await;
+    };
+    let code = tokio::select! {
+        biased;
+        code = stop(program, end) => code,
+        never = report_finishing(drained, endpoint) => match never {},
+    };
+    deregister(registration).await;
+    code
 }
 
-/// The value of a variable, unless it is blank.
-fn variable(name: &str) -> Option<String> {
-    given(std::env::var(name).ok().as_deref()).map(str::to_owned)
+async fn report_finishing(registration: &Registration, endpoint: Option<&Endpoint>) -> Infallible {
+    match endpoint {
+        Some(endpoint) => registration.report_finishing(|| still_open(endpoint)).await,
+        None => pending().await,
+    }
 }
 
 /// Registers the instance, and keeps its status up to date. Returns only with an error. The
 /// registration is put into `slot`, so that it outlives this future.
 async fn keep_registered(
-    registry: &Registry,
+    app: &App,
     settings: &Settings,
     slot: &mut Option<Registration>,
 ) -> Result<()> {
-    let (instance, options) = (settings.instance.clone(), settings.registration.clone());
-    let registration = &*slot.insert(registry.register_with_copies(instance, options).await?);
+    let registration = &*slot.insert(settings.register(app).await?);
     tokio::join!(
-        settings.health.report_to(registration),
+        settings.health.report_to(registration, |_| {}),
         log_store_failures(registration, &settings.store),
     );
     Ok(())
@@ -294,9 +262,14 @@ fn still_open(endpoint: &Endpoint) -> Finishing {
     }
 }
 
-/// Revokes the lease, also of a registration whose first attempt has not returned yet.
-async fn deregister(registry: &Registry) {
-    if timeout(STORE_TIMEOUT, registry.close()).await.is_err() {
+/// A registration whose first attempt has not returned yet ends later, with the registry.
+async fn deregister(registration: Option<Registration>) {
+    if let Some(registration) = registration
+        && !matches!(
+            timeout(STORE_TIMEOUT, registration.deregister()).await,
+            Ok(Ok(()))
+        )
+    {
         tracing::warn!("the store does not answer; the registration expires with its lease");
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! HTTP and gRPC checks use the clients of the registry, so they connect exactly as callers do.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use axum::{
@@ -29,6 +29,9 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// The longest interval before the first success, so that a new instance gets requests soon.
 const STARTING_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a worker must run before it is up, so that one that fails at its start never is.
+const WORKER_START_TIME: Duration = Duration::from_secs(1);
 
 /// How the program is checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,9 +74,9 @@ impl Method {
 
 /// The health check of a program.
 #[derive(Debug)]
-pub(super) struct HealthCheck {
-    pub(super) endpoint: Endpoint,
-    pub(super) method: Method,
+pub(crate) struct HealthCheck {
+    /// `None` for a worker, which is healthy while it runs.
+    pub(super) target: Option<(Endpoint, Method)>,
     pub(super) interval: Duration,
     pub(super) tls: TlsOptions,
     /// Callers cannot reach a program whose sidecar has no valid certificate.
@@ -81,13 +84,23 @@ pub(super) struct HealthCheck {
 }
 
 impl HealthCheck {
-    /// Checks the program, and writes its status to the registration. Never returns.
-    pub(super) async fn report_to(&self, registration: &Registration) {
+    /// Checks the program, and writes its status to the registration. `observe` then gets the result of each
+    /// check. Never returns.
+    pub(crate) async fn report_to(
+        &self,
+        registration: &Registration,
+        mut observe: impl FnMut(&Result<()>),
+    ) -> Infallible {
+        if self.target.is_none() {
+            sleep(WORKER_START_TIME).await;
+        }
+
         let service = registration.instance().service;
         let (mut status, mut failures, mut logged) = (Status::Starting, 0_u32, String::new());
         loop {
             let before = status;
-            match self.check(&service).await {
+            let checked = self.check(&service).await;
+            match &checked {
                 Ok(()) => {
                     (status, failures) = (Status::Up, 0);
                     logged.clear();
@@ -96,7 +109,7 @@ impl HealthCheck {
                     failures = failures.saturating_add(1);
                     let reason = format!("{error:#}");
                     if failures >= FAILURES_MAX && reason != logged {
-                        status = report_unhealthy(status, &reason);
+                        status = report_unhealthy(&service, status, &reason);
                         logged = reason;
                     }
                 }
@@ -105,6 +118,7 @@ impl HealthCheck {
             if status != before {
                 set_status(registration, status).await;
             }
+            observe(&checked);
 
             sleep(match status {
                 Status::Starting => self.interval.min(STARTING_INTERVAL),
@@ -118,11 +132,14 @@ impl HealthCheck {
         if let Some(certificate) = &self.certificate {
             certificate.borrow().clone().map_err(anyhow::Error::msg)?;
         }
+        let Some((endpoint, method)) = &self.target else {
+            return Ok(());
+        };
         let check = async {
-            match &self.method {
-                Method::Tcp => self.connect().await,
-                Method::Http(path) => self.get(service, path).await,
-                Method::Grpc => self.ask_grpc().await,
+            match method {
+                Method::Tcp => connect(endpoint).await,
+                Method::Http(path) => self.get(service, endpoint, path).await,
+                Method::Grpc => self.ask_grpc(endpoint).await,
             }
         };
         let limit = self.time_limit();
@@ -134,15 +151,13 @@ impl HealthCheck {
         self.interval.max(TIMEOUT_MIN)
     }
 
-    async fn connect(&self) -> Result<()> {
-        let address = self.endpoint.address();
-        let connected = accepts_connection(&self.endpoint).await;
-        connected.with_context(|| format!("cannot connect to {address}"))?;
-        Ok(())
-    }
-
-    async fn get(&self, service: &ServiceName, path: &PathAndQuery) -> Result<()> {
-        let instances = self.only_instance(service);
+    async fn get(
+        &self,
+        service: &ServiceName,
+        endpoint: &Endpoint,
+        path: &PathAndQuery,
+    ) -> Result<()> {
+        let instances = only_instance(service, endpoint);
         let client = HttpClient::new(service.clone(), instances, None, self.client_options());
         let mut request = Request::get(path.as_str()).body(Body::empty())?;
         request.headers_mut().extend(unsampled_headers());
@@ -155,27 +170,9 @@ impl HealthCheck {
         Ok(())
     }
 
-    async fn ask_grpc(&self) -> Result<()> {
+    async fn ask_grpc(&self, endpoint: &Endpoint) -> Result<()> {
         let tls = Some(self.tls.clone());
-        Ok(check_once(&self.endpoint, tls, self.time_limit()).await?)
-    }
-
-    /// The result of a discovery that finds only the program. Each check has a new client, so that
-    /// earlier failures do not delay or prevent it.
-    fn only_instance(&self, service: &ServiceName) -> impl Stream<Item = Change> + Send + use<> {
-        let endpoints = vec![self.endpoint.clone()];
-        let instance = Arc::new(Instance::new(service.clone(), "local", endpoints));
-        let change = Change {
-            revision: 0,
-            all: Arc::new([instance.clone()]),
-            added: vec![instance],
-            updated: Vec::new(),
-            removed: Vec::new(),
-            settings: Arc::default(),
-            synced: true,
-            stale: false,
-        };
-        stream::iter([change]).chain(stream::pending())
+        Ok(check_once(endpoint, tls, self.time_limit()).await?)
     }
 
     fn client_options(&self) -> ChannelOptions {
@@ -187,6 +184,22 @@ impl HealthCheck {
             ..ChannelOptions::default()
         }
     }
+}
+
+async fn connect(endpoint: &Endpoint) -> Result<()> {
+    let connected = accepts_connection(endpoint).await;
+    connected.with_context(|| format!("cannot connect to {}", endpoint.address()))?;
+    Ok(())
+}
+
+/// The result of a discovery that finds only the program. Each check has a new client, so that
+/// earlier failures do not delay or prevent it.
+fn only_instance(
+    service: &ServiceName,
+    endpoint: &Endpoint,
+) -> impl Stream<Item = Change> + Send + use<> {
+    let instance = Instance::new(service.clone(), "local", vec![endpoint.clone()]);
+    stream::iter([Change::fixed([instance])]).chain(stream::pending())
 }
 
 /// Why a call has failed, without the remarks about load balancing.
@@ -203,17 +216,20 @@ fn cause(error: &channel::Error) -> anyhow::Error {
 }
 
 /// Logs why the program is not healthy. Returns its new status.
-fn report_unhealthy(status: Status, reason: &str) -> Status {
+fn report_unhealthy(service: &ServiceName, status: Status, reason: &str) -> Status {
     if status == Status::Starting {
         tracing::info!(reason, "waiting for the program to become healthy");
         return status;
     }
-    tracing::warn!(reason, "the program is unhealthy, and gets no requests");
+    tracing::warn!(%service, reason, "the program is unhealthy, and gets no requests");
     Status::Down
 }
 
 async fn set_status(registration: &Registration, status: Status) {
-    let updated = registration.update(|instance| instance.status = status);
+    let updated = registration.update(|instance| {
+        instance.status = status;
+        instance.metadata.remove(Instance::RESTARTING_LABEL);
+    });
     if let Err(error) = updated.await {
         tracing::warn!(%error, "the new status is written when the store answers again");
     }
@@ -233,9 +249,9 @@ mod tests {
     /// Serves routes, and checks them once.
     async fn check(routes: axum::Router, scheme: Scheme, method: &str) -> Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let endpoint = Endpoint::at(scheme, &listener.local_addr()?.to_string())?;
         let check = HealthCheck {
-            endpoint: Endpoint::at(scheme, &listener.local_addr()?.to_string())?,
-            method: Method::parse(method, scheme)?,
+            target: Some((endpoint, Method::parse(method, scheme)?)),
             interval: Duration::from_secs(60),
             tls: TlsOptions::default(),
             certificate: None,

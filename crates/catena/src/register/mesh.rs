@@ -1,19 +1,18 @@
 //! The flags of `catena register` for the mesh.
 
 use std::{
-    collections::BTreeMap,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{self, PathBuf},
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use catena_app::default_route_address;
+use catena_app::{default_route_address, module::program::Calls};
 use catena_mesh_control::EnvoyOptions;
-use catena_registry::{Endpoint, ServiceName};
+use catena_registry::Endpoint;
 
-use super::options::{given, parse};
+use super::{options::given, settings::parse};
 
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Mesh")]
 pub(super) struct MeshFlags {
     /// File with the token from `catena ctl mesh token NAME`; the program then runs in the mesh
@@ -23,11 +22,6 @@ pub(super) struct MeshFlags {
     /// Address at which Envoy accepts calls for the program; none for a gRPC client without Envoy
     #[arg(long, env = "CATENA_SIDECAR", value_name = "IP:PORT")]
     sidecar: Option<String>,
-
-    /// Services that the program calls through Envoy, such as user,stock=9001; each gets a port on
-    /// 127.0.0.1, and its URL is in an environment variable such as MESH_USER_URL
-    #[arg(long, env = "CATENA_CALLS", value_name = "SERVICES")]
-    calls: Vec<String>,
 
     /// The executable of Envoy [default: envoy]
     #[arg(long, env = "CATENA_ENVOY", value_name = "FILE")]
@@ -45,18 +39,20 @@ pub(super) struct MeshFlags {
 pub(super) struct MeshSettings {
     pub(super) token_file: PathBuf,
     pub(super) envoy: Option<EnvoyOptions>,
-    /// Where callers reach the program.
-    pub(super) endpoint: Endpoint,
+    /// Where callers reach the program; `None` for a worker.
+    pub(super) endpoint: Option<Endpoint>,
     /// The port of the program, if other machines must not reach it.
     pub(super) private_port: Option<u16>,
 }
 
 impl MeshFlags {
     /// `None` outside the mesh. `url` is where the program listens.
-    pub(super) fn settings(&self, url: &Endpoint) -> Result<Option<MeshSettings>> {
-        let calls = self.calls.join(",");
+    pub(super) fn settings(
+        &self,
+        url: Option<&Endpoint>,
+        calls: &Calls,
+    ) -> Result<Option<MeshSettings>> {
         let of_envoy = [
-            ("--calls", Some(&calls)),
             ("--envoy", self.envoy.as_ref()),
             ("--envoy-admin-port", self.envoy_admin_port.as_ref()),
         ];
@@ -79,14 +75,20 @@ impl MeshFlags {
         };
 
         let Some(listen) = listen else {
+            ensure!(
+                calls.0.is_empty(),
+                "in the mesh, --calls needs Envoy: set --sidecar IP:PORT"
+            );
             return Ok(Some(MeshSettings {
                 token_file,
                 envoy: None,
-                endpoint: url.clone(),
+                endpoint: url.cloned(),
                 private_port: None,
             }));
         };
 
+        let url = url.context("Envoy needs a --url: in place of --worker, give any unused port")?;
+        let calls = calls.0.iter().map(|(name, port)| (name.to_string(), *port));
         let program = given(self.envoy.as_deref()).unwrap_or("envoy");
         let admin_port = parse("--envoy-admin-port", self.envoy_admin_port.as_deref(), port)?;
         let envoy = EnvoyOptions {
@@ -99,7 +101,7 @@ impl MeshFlags {
             local: local_address(url)?,
             is_grpc: url.scheme.is_grpc(),
             admin_port: admin_port.unwrap_or(0),
-            calls: parse("--calls", Some(&calls), called_services)?.unwrap_or_default(),
+            calls: calls.collect(),
         };
 
         ensure!(
@@ -117,11 +119,11 @@ impl MeshFlags {
             token_file,
             envoy: Some(envoy),
             private_port: (!self.allow_bypass).then_some(url.port),
-            endpoint: Endpoint {
+            endpoint: Some(Endpoint {
                 scheme: url.scheme.secure(),
                 host,
                 port: listen.port(),
-            },
+            }),
         }))
     }
 }
@@ -149,15 +151,4 @@ fn local_address(url: &Endpoint) -> Result<SocketAddr> {
          the rules",
     )?;
     Ok(SocketAddr::new(ip, url.port))
-}
-
-fn called_services(text: &str) -> Result<BTreeMap<String, u16>> {
-    let mut calls = BTreeMap::new();
-    for entry in catena_text::list(text) {
-        let (name, number) = entry.split_once('=').unwrap_or((entry, "0"));
-        let name = ServiceName::lenient(name.trim())?.to_string();
-        let known = calls.insert(name, port(number.trim())?);
-        ensure!(known.is_none(), "{entry} names a service twice");
-    }
-    Ok(calls)
 }

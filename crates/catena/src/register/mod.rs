@@ -9,8 +9,10 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `options` | the flags, and their validation |
+//! | `options`, `settings` | the flags, and their validation |
 //! | `command` | the order of start and shutdown |
+//! | `surroundings` | the local ports for calls, the relay for spans, and the program's environment |
+//! | `settings_file` | the file with the program's documents |
 //! | `health` | the checks of the program |
 //! | `mesh` | the flags for Envoy and the mesh |
 //! | `bypass` | finds a program that accepts calls past Envoy |
@@ -20,6 +22,11 @@ mod command;
 mod health;
 mod mesh;
 mod options;
+mod settings;
+mod settings_file;
+mod surroundings;
 
 pub(crate) use command::run;
 pub(crate) use options::Options;
+pub(crate) use settings::Settings;
+pub(crate) use surroundings::Surroundings;

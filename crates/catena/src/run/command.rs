@@ -209,6 +209,13 @@ fn database_problems<'a>(
     checks.filter_map(|(_, problem)| problem.as_ref())
 }
 
+/// Waits until the checks of all services pass, for at most [`READINESS_TIMEOUT`].
+pub(crate) async fn wait_until_ready(health: &Health) {
+    let mut checks = health.subscribe();
+    let passed = checks.wait_for(|checks| checks.values().all(Option::is_none));
+    let _late = timeout(READINESS_TIMEOUT, passed).await.is_err();
+}
+
 async fn wait_for_stop(
     store: &Store,
     health: Health,
@@ -221,9 +228,7 @@ async fn wait_for_stop(
             wait_for_databases(&health).await;
         }
         if store.is_embedded() {
-            let mut checks = health.subscribe();
-            let passed = checks.wait_for(|checks| checks.values().all(Option::is_none));
-            let _late = timeout(READINESS_TIMEOUT, passed).await.is_err();
+            wait_until_ready(&health).await;
         }
     };
 

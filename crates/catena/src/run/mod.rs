@@ -20,6 +20,6 @@ pub(crate) mod settings;
 mod store;
 mod store_health;
 
-pub(crate) use command::{EXAMPLES, NOT_READY, main, read_values, serve};
+pub(crate) use command::{EXAMPLES, NOT_READY, main, read_values, serve, wait_until_ready};
 pub(crate) use process::Process;
 pub(crate) use settings::RunOptions;

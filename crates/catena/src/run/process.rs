@@ -33,6 +33,15 @@ pub(crate) struct Process {
 impl Process {
     /// Starts everything. The store and other services need not answer yet, unless `--secrets-id` is new.
     pub(crate) async fn start(settings: RunSettings, log_level: LevelControl) -> Result<Self> {
+        Self::start_with(settings, log_level, |_| {}).await
+    }
+
+    /// Like [`start`](Self::start). `prepare` can pass further values to the services.
+    pub(crate) async fn start_with(
+        settings: RunSettings,
+        log_level: LevelControl,
+        prepare: fn(&Host),
+    ) -> Result<Self> {
         // Servers derive their limit of connections from it.
         catena_server::raise_descriptor_limit();
 
@@ -82,6 +91,7 @@ impl Process {
 
         process.store.pass_to(&process.services);
         process.services.pass(health);
+        prepare(&process.services);
 
         for module in settings.services {
             match process.services.start(module).await {
@@ -105,6 +115,18 @@ impl Process {
             process.store_watcher = Some(watch());
         }
         Ok(process)
+    }
+
+    /// The framework that the services share.
+    pub(crate) fn app(&self) -> &App {
+        self.services.app()
+    }
+
+    /// Stops the services, and then the store.
+    pub(crate) async fn stop(self) {
+        drop(self.store_watcher);
+        self.services.shut_down().await;
+        self.store.stop().await;
     }
 }
 

@@ -6,6 +6,11 @@ use super::Process;
 
 /// The table of addresses.
 pub(crate) fn address_table(process: &Process) -> String {
+    table(&address_rows(process))
+}
+
+/// The rows of that table, with its heading.
+pub(crate) fn address_rows(process: &Process) -> Vec<[String; 3]> {
     let mut rows = vec![row("NAME", "ADDRESS", "SERVES")];
     let store = &process.store;
     let what = match store.is_embedded() {
@@ -20,7 +25,7 @@ pub(crate) fn address_table(process: &Process) -> String {
         let serves = "/v1/config/, /v1/prometheus/targets, /metrics, /docs";
         rows.push(row("admin", url, serves));
     }
-    table(&rows)
+    rows
 }
 
 fn row(name: &str, address: &str, serves: &str) -> [String; 3] {

@@ -13,7 +13,7 @@ use clap::{Command, CommandFactory};
 use crate::{Catena, run::settings::all_settings};
 
 /// Names that look like settings, but belong to other programs or are put together at run time.
-const OTHER_NAMES: [&str; 12] = [
+const OTHER_NAMES: [&str; 11] = [
     "x-user-",
     "store-root",
     "catena-etcd-names",
@@ -25,7 +25,6 @@ const OTHER_NAMES: [&str; 12] = [
     "opentelemetry-instrumentation-logging",
     "qemu-user",
     "server-addr",
-    "with-catena",
 ];
 
 /// The manual names these as commands that do not exist, as another order of arguments, or as an error.

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use catena_app::module::built_in;
 use catena_client::pb::KeyValueView;
 use catena_registry::{Endpoint, Status, Ulid};
-use serde::{Deserialize, de::IgnoredAny};
+use serde::Deserialize;
+use serde_json::Value;
 
 use crate::directory::Registered;
 
@@ -18,6 +19,9 @@ const BUILT_IN_SUFFIX: &str = ":built-in";
 
 /// The most machines that a key names, so that it rarely changes in a large service.
 const MACHINES_MAX: usize = 5;
+
+const WORKER_LABEL: &str = catena_registry::Instance::WORKER_LABEL;
+const RESTARTING_LABEL: &str = catena_registry::Instance::RESTARTING_LABEL;
 
 /// The keys with a prefix, each after the rest of its name.
 pub(super) type Keys = Vec<(String, KeyValueView)>;
@@ -64,10 +68,25 @@ struct NativeValue {
     version: String,
     endpoints: Vec<Endpoint>,
     #[serde(default)]
-    metadata: BTreeMap<String, IgnoredAny>,
+    metadata: BTreeMap<String, Value>,
 }
 
 impl NativeValue {
+    fn machine(&self) -> &str {
+        let of_worker = || self.metadata.get(WORKER_LABEL)?.as_str();
+        let host = self.endpoints.first().map(|it| it.host.as_str());
+        host.or_else(of_worker).unwrap_or_default()
+    }
+
+    /// A restart under `catena dev` is no outage, because calls wait for it.
+    fn status(&self) -> Status {
+        if self.metadata.contains_key(RESTARTING_LABEL) {
+            Status::Up
+        } else {
+            self.status
+        }
+    }
+
     fn into_registered(self, service: &str, id: &str) -> Registered {
         Registered {
             instance: catena_exporter::Instance {
@@ -141,13 +160,9 @@ impl Listing {
                 continue;
             };
 
-            let machine = value
-                .endpoints
-                .first()
-                .map_or("", |endpoint| endpoint.host.as_str());
             let service = services.entry(name.to_owned()).or_default();
             let is_built_in = value.metadata.contains_key(built_in::LABEL);
-            service.add(&kv, value.status, machine, is_built_in);
+            service.add(&kv, value.status(), value.machine(), is_built_in);
             registered.push(value.into_registered(name, id));
         }
 

@@ -50,7 +50,7 @@ impl Node {
 }
 
 /// The line of the value at a path such as `gateway.routes.0.path`, or else of its nearest parent.
-pub(crate) fn line_of(text: &str, format: Format, path: &str) -> Option<usize> {
+pub fn line_of(text: &str, format: Format, path: &str) -> Option<usize> {
     let root = Node::root(text, format)?;
     let path = format!("{path}.");
     let (mut node, mut rest, mut start) = (&root, path.as_str(), None);

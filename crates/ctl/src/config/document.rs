@@ -40,8 +40,8 @@ pub(super) fn with_line(error: Error, name: &DocumentName, change: &Change) -> a
 pub(crate) enum Command {
     /// List the applications, or the documents of one
     Ls {
-        /// The application; `_shared` for documents of all applications, or a name such
-        /// as `order@prod` for documents of the profile (environment) `prod`
+        /// The application; `_shared` for documents of all applications, or `NAME@PROFILE`
+        /// for its programs that run with --profile
         app: Option<String>,
     },
     /// Print a document, or an old version of it
@@ -150,8 +150,8 @@ pub(crate) enum Command {
 /// Arguments that identify a document.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct DocumentArgs {
-    /// The application; `_shared` for documents of all applications, or a name such as
-    /// `order@prod` for documents of the profile (environment) `prod`
+    /// The application; `_shared` for documents of all applications, or `NAME@PROFILE` for its
+    /// programs that run with --profile
     app: String,
     /// Name of the document, such as app.toml
     doc: String,

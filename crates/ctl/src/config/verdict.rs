@@ -48,6 +48,14 @@ pub(super) async fn report(
         }
     };
 
+    if let Some((_, profile)) = name.app().app().split_once('@')
+        && states.is_empty()
+    {
+        crate::print_to_stderr(format_args!(
+            "warning: no running instance reads this document: only a program with --profile {profile} does"
+        ));
+    }
+
     let mut instances_by_verdict: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (instance, state) in &states {
         let verdict = verdict(state.as_ref(), version);

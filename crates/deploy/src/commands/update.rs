@@ -50,8 +50,9 @@ pub(super) async fn add_program(
     entry: &ProgramEntry,
     days: u32,
 ) -> Result<String> {
-    let description = description::read(directory)?.with_program(entry)?;
-    let program = Program::new(entry.clone(), &description.catalog)?;
+    let entry = entry.clone().with_project()?;
+    let description = description::read(directory)?.with_program(&entry)?;
+    let program = Program::new(entry, &description.catalog)?;
     let mut plan = plan_for_same_hosts(directory, description)?;
 
     // Other changes of the description wait for `update`, which says where to copy them.
@@ -63,7 +64,7 @@ pub(super) async fn add_program(
     write_and_announce(directory, &plan, days).await?;
 
     let mut report = format!("\n{}", instructions::start(&plan.programs()));
-    if !program.uses_tls() {
+    if program.serves_without_tls() {
         report += "\n\nCalls of the program, with their tokens, are not encrypted. \
                    For TLS, use https:// or grpcs://.";
     }

@@ -177,9 +177,11 @@ fn check_ports(
 ) -> Result<(), PlanError> {
     let mut users: Vec<(String, u16)> = settings.listen_ports().collect();
     for program in &description.programs {
-        if program.host == *host {
+        if program.host == *host
+            && let Some(endpoint) = &program.endpoint
+        {
             let name = format!("the program {}", program.name());
-            users.push((name, program.endpoint.port));
+            users.push((name, endpoint.port));
         }
     }
     // Port 0 selects any free port.

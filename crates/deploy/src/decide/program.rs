@@ -34,7 +34,9 @@ fn variables(program: &Program, description: &Description) -> String {
     for (name, file) in paths {
         text += &format!("CATENA_{name}=/etc/{}/{file}\n", program.system_name());
     }
-    text += &format!("PORT={}\n", program.endpoint.port);
+    if let Some(endpoint) = &program.endpoint {
+        text += &format!("PORT={}\n", endpoint.port);
+    }
     text
 }
 
@@ -42,13 +44,8 @@ fn unit(program: &Program, description: &Description) -> String {
     let system = program.system_name();
 
     let mut words = vec![program.name().to_owned()];
-    words.push(format!("--url={}", program.endpoint));
-    if let Some(check) = &program.entry.health {
-        words.push(format!("--health={check}"));
-    }
-    if let Some(time) = &program.entry.stop_timeout {
-        words.push(format!("--stop-timeout={time}"));
-    }
+    words.extend(program.endpoint.iter().map(|url| format!("--url={url}")));
+    words.extend(program.description.flags());
     if description.renews() {
         for holder in program.holders(description.namespace()) {
             let file = holder.certificate_file();
@@ -56,7 +53,7 @@ fn unit(program: &Program, description: &Description) -> String {
         }
     }
     words.push("--".to_owned());
-    words.extend_from_slice(&program.entry.command);
+    words.extend_from_slice(&program.description.command);
 
     let arguments: Vec<String> = words.iter().map(|word| unit_word(word)).collect();
     include_str!("program.service")

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use catena_app::module::program::{Description, Fault, Project};
 use catena_registry::{Endpoint, ServiceName};
 
 use super::{
@@ -17,31 +18,50 @@ const NAME_BYTES_MAX: usize = 25;
 
 // A program as the user has entered it. A doc comment would replace the help text of the subcommand.
 #[derive(clap::Args, serde::Deserialize, Clone, Debug, PartialEq, Eq)]
-#[serde(deny_unknown_fields, expecting = "struct Program")]
+#[serde(
+    deny_unknown_fields,
+    rename_all = "kebab-case",
+    expecting = "struct Program"
+)]
 pub struct ProgramEntry {
     /// Name of the service
     pub(crate) name: String,
     /// Where callers reach the program: https://, grpcs://, or without TLS http:// or grpc://, and HOST:PORT
-    #[arg(long)]
-    url: String,
+    #[arg(long, required_unless_present = "worker")]
+    url: Option<String>,
+    /// In place of --url: the machine of a program without a port
+    #[arg(long, value_name = "HOST", conflicts_with = "url")]
+    worker: Option<String>,
     /// Health check, as for `catena register`: a path for HTTP GET, tcp or grpc
     #[arg(long, value_name = "CHECK")]
-    pub(crate) health: Option<String>,
+    health: Option<String>,
+    /// Services that the program calls, as for `catena register`
+    #[arg(long, value_name = "SERVICES", value_delimiter = ',')]
+    #[serde(default)]
+    calls: Vec<String>,
+    /// Give the program its configuration documents in a file: json or yaml
+    #[arg(long, value_name = "FORMAT")]
+    settings: Option<String>,
     /// Time for the program to finish its requests and streams when it is stopped [default: 30s]
     #[arg(long, value_name = "TIME")]
-    #[serde(rename = "stop-timeout")]
-    pub(crate) stop_timeout: Option<String>,
+    stop_timeout: Option<String>,
+    /// Take the health check, calls, settings and stop timeout from this catena.yaml
+    #[arg(long, value_name = "FILE")]
+    #[serde(skip)]
+    project: Option<PathBuf>,
     /// The program on its machine, with its arguments
     #[arg(last = true, required = true)]
     #[serde(deserialize_with = "catena_util::de::words")]
-    pub(crate) command: Vec<String>,
+    command: Vec<String>,
 }
 
 /// A valid entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
     pub(crate) entry: ProgramEntry,
-    pub(crate) endpoint: Endpoint,
+    pub(crate) description: Description,
+    /// `None` for a worker.
+    pub(crate) endpoint: Option<Endpoint>,
     pub(crate) host: Host,
 }
 
@@ -55,14 +75,12 @@ pub(crate) enum ProgramError {
     LongName(String),
     #[error("Catena itself uses the name {0}: choose another one for the program")]
     ReservedName(String),
-    #[error("the program {0} has no command")]
-    NoCommand(String),
-    #[error(
-        "invalid health check of the program {0}: expected a path such as /healthz, tcp or grpc"
-    )]
-    HealthCheck(String),
-    #[error("invalid stop-timeout of the program {0}: {1}")]
-    StopTimeout(String, String),
+    #[error("the program {0} has an invalid {1}")]
+    Description(String, Fault),
+    #[error("the program {0} needs either url or worker")]
+    NoPlace(String),
+    #[error("{0}")]
+    Project(String),
     #[error(
         "invalid URL of the program {0}: expected https://, grpcs://, http:// or grpc://, and HOST:PORT"
     )]
@@ -72,15 +90,37 @@ pub(crate) enum ProgramError {
 }
 
 impl ProgramEntry {
+    /// This entry, with the values of its project's file for the flags that are not given.
+    pub(crate) fn with_project(mut self) -> Result<Self, ProgramError> {
+        let Some(path) = self.project.take() else {
+            return Ok(self);
+        };
+        let described = Project::read_program(&path, &self.name).map_err(ProgramError::Project)?;
+        if self.calls.is_empty() {
+            self.calls = described.calls;
+        }
+        Ok(Self {
+            health: self.health.or(described.health),
+            settings: self.settings.or(described.settings),
+            stop_timeout: self.stop_timeout.or(described.stop_timeout),
+            ..self
+        })
+    }
+
     pub(crate) fn to_toml(&self) -> String {
         let mut text = "[[programs]]\n".to_owned();
         text += &format!("name = {}\n", quoted(&self.name));
-        text += &format!("url = {}\n", quoted(&self.url));
-        if let Some(check) = &self.health {
-            text += &format!("health = {}\n", quoted(check));
+        for (key, value) in [
+            ("url", &self.url),
+            ("worker", &self.worker),
+            ("health", &self.health),
+            ("settings", &self.settings),
+            ("stop-timeout", &self.stop_timeout),
+        ] {
+            text.extend(value.iter().map(|it| format!("{key} = {}\n", quoted(it))));
         }
-        if let Some(time) = &self.stop_timeout {
-            text += &format!("stop-timeout = {}\n", quoted(time));
+        if !self.calls.is_empty() {
+            text += &format!("calls = {}\n", quoted_list(&self.calls));
         }
         text += &format!("command = {}\n", quoted_list(&self.command));
         text
@@ -90,26 +130,36 @@ impl ProgramEntry {
 impl Program {
     pub(crate) fn new(entry: ProgramEntry, catalog: &Catalog) -> Result<Self, ProgramError> {
         check_name(&entry.name, catalog)?;
-        if entry.command.first().is_none_or(String::is_empty) {
-            return Err(ProgramError::NoCommand(entry.name));
-        }
-        if !entry.health.as_deref().is_none_or(is_health_check) {
-            return Err(ProgramError::HealthCheck(entry.name));
-        }
-        if let Some(time) = &entry.stop_timeout
-            && let Err(cause) = catena_app::module::parse::duration_between(time, "0s", "24h")
-        {
-            return Err(ProgramError::StopTimeout(entry.name, cause));
-        }
-
-        let url = catena_text::trim(&entry.url).to_ascii_lowercase();
-        let Ok(endpoint) = url.trim_end_matches('/').parse::<Endpoint>() else {
-            return Err(ProgramError::Url(entry.name));
+        let (endpoint, host) = match (&entry.url, &entry.worker) {
+            (Some(url), None) => {
+                let url = catena_text::trim(url).to_ascii_lowercase();
+                let Ok(endpoint) = url.trim_end_matches('/').parse::<Endpoint>() else {
+                    return Err(ProgramError::Url(entry.name));
+                };
+                let host = endpoint.host.parse()?;
+                (Some(endpoint), host)
+            }
+            (None, Some(host)) => (None, host.parse()?),
+            _ => return Err(ProgramError::NoPlace(entry.name)),
         };
-        let host = endpoint.host.parse()?;
+
+        let description = Description {
+            command: entry.command.clone(),
+            scheme: endpoint.as_ref().map(|it| it.scheme.as_str().to_owned()),
+            worker: endpoint.is_none(),
+            health: entry.health.clone(),
+            calls: entry.calls.clone(),
+            settings: entry.settings.clone(),
+            stop_timeout: entry.stop_timeout.clone(),
+            ..Description::default()
+        };
+        if let Err(fault) = description.check() {
+            return Err(ProgramError::Description(entry.name, fault));
+        }
 
         Ok(Self {
             entry,
+            description,
             endpoint,
             host,
         })
@@ -119,9 +169,9 @@ impl Program {
         &self.entry.name
     }
 
-    pub(crate) fn uses_tls(&self) -> bool {
-        let scheme = catena_text::trim(&self.entry.url).split(':').next();
-        scheme.is_some_and(|scheme| scheme.ends_with(['s', 'S']))
+    pub(crate) fn serves_without_tls(&self) -> bool {
+        let endpoint = self.endpoint.as_ref();
+        endpoint.is_some_and(|endpoint| !endpoint.scheme.is_secure())
     }
 
     pub(crate) fn folder(&self, root: &Path) -> PathBuf {
@@ -158,8 +208,4 @@ fn check_name(name: &str, catalog: &Catalog) -> Result<(), ProgramError> {
         return Err(ProgramError::ReservedName(name.to_owned()));
     }
     Ok(())
-}
-
-fn is_health_check(text: &str) -> bool {
-    text.starts_with('/') || ["tcp", "grpc"].contains(&text)
 }

@@ -64,9 +64,18 @@ fn programs_need_a_free_name_and_a_url() {
     for (lines, outcome) in [
         (valid.clone() + &program("web", "GRPC://b:1/"), ACCEPTED),
         (valid.clone() + &program("web", "http://A:2"), "twice"),
-        (valid.clone() + "health = 'udp'", "invalid health check"),
+        (valid.clone() + "health = 'udp'", "invalid health: "),
         (valid.clone() + "stop-timeout = '25h'", "expected 0s to 24h"),
-        (valid.replace("run", ""), "has no command"),
+        (valid.replace("run", ""), "has an invalid command"),
+        (
+            valid.clone() + "calls = ['a', 'a']",
+            "names a service twice",
+        ),
+        (
+            valid.replace("url", "worker").replace("https://a:1", "a"),
+            ACCEPTED,
+        ),
+        (valid.clone() + "worker = 'a'", "either url or worker"),
         (program("web", "ftp://a:1"), "invalid URL"),
         (program(&"w".repeat(26), "http://a:1"), "too long"),
         (program("member", "http://a:1"), "Catena itself"),

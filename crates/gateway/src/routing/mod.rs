@@ -76,6 +76,8 @@ mod tests;
 
 pub(crate) use decision::Sender;
 pub(crate) use files::read_page;
+#[doc(hidden)]
+pub use forward::open_local_port;
 pub(crate) use found_route::FoundRoute;
 pub(crate) use options::RouteOptions;
 pub(crate) use reply::permanent_redirect;

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use axum::{body::Bytes, http::Request};
-use catena_app::module::program::Program;
+use catena_app::module::program::{Program, variables_of};
 use catena_mesh::{AUTHORITY_FILE, ControlPlane, IDENTITY_FILE, Member};
 use catena_middleware::web_client::WebClient;
 use catena_registry::Instance;
@@ -120,6 +120,8 @@ impl Sidecar {
             let url = format!("http://127.0.0.1:{port}");
             tracing::info!(service, url, "Envoy passes calls on");
             self.variables.push((url_variable(service), url));
+            self.variables
+                .extend(variables_of(service, &format!("127.0.0.1:{port}")));
         }
         Ok(())
     }

@@ -81,6 +81,18 @@ impl RequestContext {
         is_gateway: bool,
     ) -> Arc<Self> {
         let span = server_span(request.uri().path(), request.headers(), tracer);
+        Self::with_span(request, span, is_gateway)
+    }
+
+    /// The context of a call that this process passes on for a program. Its span is not that of a server,
+    /// because the program makes the request, and does not handle it.
+    #[doc(hidden)]
+    pub fn of_outgoing<B>(request: &Request<B>, tracer: &Tracer) -> Arc<Self> {
+        let span = tracer.accept(trace::parent(request.headers()), SpanKind::Internal);
+        Self::with_span(request, span, true)
+    }
+
+    fn with_span<B>(request: &Request<B>, span: Span, is_gateway: bool) -> Arc<Self> {
         Arc::new(Self {
             protocol: Protocol::of(request),
             method: request.method().clone(),

@@ -14,6 +14,7 @@ use catena_telemetry::trace::Span;
 use futures_util::{FutureExt, stream::BoxStream};
 use http::{Method, Request, Response};
 use tokio::{
+    sync::watch,
     task::JoinSet,
     time::{Instant, timeout_at},
 };
@@ -40,6 +41,9 @@ const SWEEP_MAX: Duration = Duration::from_secs(2);
 
 /// How often [`Client::send`] repeats an HTTP request that changes nothing, if its connection breaks.
 const RETRIES: u32 = 2;
+
+/// How long a call waits for a restarting instance, which may have to be compiled first.
+const RESTART_WAIT: Duration = Duration::from_secs(60);
 
 /// The balancer of a service, and the connections to its instances.
 #[derive(Debug)]
@@ -203,7 +207,7 @@ impl Client {
         Err(error)
     }
 
-    /// If discovery has no result yet, waits for an instance.
+    /// Waits for an instance, if discovery has no result yet or an instance is restarting.
     async fn pick_after_discovery(
         &self,
         call: &Call,
@@ -213,24 +217,40 @@ impl Client {
             return Err(error);
         }
 
-        let limit = Instant::now() + self.options.discovery_wait;
-        let limit = call.deadline.map_or(limit, |deadline| deadline.min(limit));
-        let mut synced = self.balancer.synced();
-        let picked = loop {
-            let is_synced = *synced.borrow_and_update();
-            let picked = call.pick(&self.balancer);
-            if picked.is_ok() || is_synced {
-                break picked;
-            }
-            if !matches!(timeout_at(limit, synced.changed()).await, Ok(Ok(()))) {
-                break call.pick(&self.balancer);
-            }
+        let (synced, restarting) = (self.balancer.synced(), self.balancer.restarting());
+        let discovered = self.pick_while(call, synced, false, self.options.discovery_wait);
+        let picked = match discovered.await {
+            Ok(picked) => Ok(picked),
+            Err(_no_instance) => self.pick_while(call, restarting, true, RESTART_WAIT).await,
         };
 
         if picked.is_err() && !call.is_optional {
             Span::count_unsent_call(self.balancer.service().as_str());
         }
         picked
+    }
+
+    /// Picks an instance. As long as there is none and `state` has the value `transient`, it tries again
+    /// after each change, for at most `time`.
+    async fn pick_while(
+        &self,
+        call: &Call,
+        mut state: watch::Receiver<bool>,
+        transient: bool,
+        time: Duration,
+    ) -> Result<(PickedInstance, CallGuard), Error> {
+        let limit = Instant::now() + time;
+        let limit = call.deadline.map_or(limit, |deadline| deadline.min(limit));
+        loop {
+            let is_transient = *state.borrow_and_update() == transient;
+            let picked = call.pick(&self.balancer);
+            if picked.is_ok() || !(is_transient || state.has_changed().unwrap_or(false)) {
+                return picked;
+            }
+            if !matches!(timeout_at(limit, state.changed()).await, Ok(Ok(()))) {
+                return call.pick(&self.balancer);
+            }
+        }
     }
 }
 

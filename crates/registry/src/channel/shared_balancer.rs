@@ -52,6 +52,7 @@ pub(crate) struct SharedBalancer {
     /// The balancer's times are relative to this moment.
     origin: Instant,
     synced: watch::Sender<bool>,
+    restarting: watch::Sender<bool>,
     pub(super) has_had_instances: AtomicBool,
     calls: AtomicU64,
     repeats: AtomicU64,
@@ -80,6 +81,7 @@ impl SharedBalancer {
             }),
             origin: Instant::now(),
             synced: watch::Sender::new(false),
+            restarting: watch::Sender::new(false),
             has_had_instances: AtomicBool::new(false),
             calls: AtomicU64::new(0),
             repeats: AtomicU64::new(0),
@@ -100,6 +102,12 @@ impl SharedBalancer {
     /// Whether discovery has read the store. Every change of the instances notifies the receiver.
     pub(super) fn synced(&self) -> watch::Receiver<bool> {
         self.synced.subscribe()
+    }
+
+    /// Whether an instance is restarting. The value is true from before the balancer loses that instance
+    /// until after it has the instance again.
+    pub(super) fn restarting(&self) -> watch::Receiver<bool> {
+        self.restarting.subscribe()
     }
 
     /// Picks an instance from one of the selections.
@@ -199,6 +207,11 @@ impl SharedBalancer {
         self.has_had_instances
             .fetch_or(!change.all.is_empty(), Ordering::Relaxed);
 
+        let is_restarting = change.all.iter().any(|instance| instance.is_restarting());
+        if is_restarting {
+            self.restarting.send_replace(true);
+        }
+
         let now = self.now();
         let result = {
             let balancer = &mut self.state.lock().balancer;
@@ -216,6 +229,7 @@ impl SharedBalancer {
             stale = change.stale,
             "instances changed"
         );
+        self.restarting.send_replace(is_restarting);
         self.synced.send_replace(change.synced);
     }
 }

@@ -65,7 +65,7 @@ impl Lister<'_> {
             let id = key.strip_prefix(&prefix).unwrap_or_default();
             let reason = match layout::decode(area, service, id, kv) {
                 Ok(Some(entry)) => entry.remarks.join("; "),
-                Ok(None) if !layout::is_copy(&kv.value) => foreign::why_skipped(service, id, kv)
+                Ok(None) if !layout::is_copy(kv) => foreign::why_skipped(service, id, kv)
                     .map(|reason| format!("gets no calls: {reason}"))
                     .unwrap_or_default(),
                 Ok(None) | Err(_) => return,

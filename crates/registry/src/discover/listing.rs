@@ -132,7 +132,7 @@ impl Lister<'_> {
             }
 
             let service = is_of_service.and_then(|_| layout::service_of(area, rest, &kv.value));
-            let is_copy = layout::is_copy(&kv.value);
+            let is_copy = layout::is_copy(kv);
             keys.push(match service {
                 Ok(service) => Ok(ServiceKey { service, is_copy }),
                 Err(Unreadable(reason)) => Err(UnreadableKey { key, reason }),

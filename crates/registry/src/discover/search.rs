@@ -123,7 +123,7 @@ impl<'a> Search<'a> {
 
         let found = self.kv.range(request::get(text.to_owned())).await?;
         let stored = found.kvs.first().map(|kv| kv.view());
-        let Some(stored) = stored.filter(|kv| !layout::is_copy(&kv.value)) else {
+        let Some(stored) = stored.filter(|kv| !layout::is_copy(kv)) else {
             return Ok(());
         };
 

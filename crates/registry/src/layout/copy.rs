@@ -16,9 +16,10 @@
 //! key that goctl generates for a service. There, go-zero's clients do not read the values of grpc
 //! naming, which they would take for addresses.
 //!
-//! Known limitation: copies in the plain layout cannot be recognised, so discovery finds them in
-//! all namespaces.
+//! The values of the plain layout have no fields either. There, the key of a copy ends in `~copy`, as in
+//! `/services/user/7f3a~copy`. No id of Catena has that character.
 
+use catena_client::pb::KeyValueView;
 use serde::Deserialize;
 
 use super::{Layout, go_json};
@@ -29,6 +30,9 @@ use crate::{Instance, ServiceName};
 /// naming must have the same value as before, because the instance recognises its own keys by their
 /// value.
 const FIELD: &str = "copy_of";
+
+/// The end of the key of a copy in the plain layout.
+const PLAIN_SUFFIX: &str = "~copy";
 
 /// What a registration writes in layouts other than the native one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +54,7 @@ impl EntryKind {
     ) -> String {
         match (self, layout) {
             (Self::Copy, Layout::GoZero) => format!("{}{lease}", go_zero_prefix(&instance.service)),
+            (Self::Copy, Layout::Plain) => layout.key(namespace, instance, lease) + PLAIN_SUFFIX,
             _ => layout.key(namespace, instance, lease),
         }
     }
@@ -74,8 +79,12 @@ pub(crate) fn go_zero_prefix(service: &ServiceName) -> String {
     format!("{service}.rpc/")
 }
 
-/// Whether a value is a copy.
-pub(crate) fn is_copy(value: &[u8]) -> bool {
+/// Whether a key is a copy.
+pub(crate) fn is_copy(kv: &KeyValueView) -> bool {
+    kv.key.ends_with(PLAIN_SUFFIX.as_bytes()) || is_value_of_copy(&kv.value)
+}
+
+pub(super) fn is_value_of_copy(value: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Copy {
         #[serde(rename = "copy_of")]

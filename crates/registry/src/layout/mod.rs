@@ -310,8 +310,7 @@ pub(crate) fn decode(
             "the key does not end in the id of an instance",
         ));
     }
-    if area != Area::Native && (is_copy(&kv.value) || is_of_nested_service(area, service, rest, kv))
-    {
+    if area != Area::Native && (is_copy(kv) || is_of_nested_service(area, service, rest, kv)) {
         return Ok(None);
     }
 

@@ -79,7 +79,7 @@ impl Value {
                 "`service` differs from the service in the key",
             ));
         }
-        if self.endpoints.is_empty() {
+        if self.endpoints.is_empty() && !self.metadata.contains_key(Instance::WORKER_LABEL) {
             return Err(Unreadable::new("`endpoints` is empty"));
         }
 

@@ -165,7 +165,7 @@ fn copies_are_recognised_and_keep_the_format() {
 
     let native = written(Layout::Native, &instance);
     assert_eq!(copy(Layout::Native), native);
-    assert!(!is_copy(native.1.as_bytes()));
+    assert!(!copy::is_value_of_copy(native.1.as_bytes()));
 
     for layout in [Layout::Kratos, Layout::GrpcNaming] {
         let (key, value) = copy(layout);
@@ -178,16 +178,28 @@ fn copies_are_recognised_and_keep_the_format() {
             json,
             serde_json::from_str::<serde_json::Value>(&independent).unwrap()
         );
-        assert!(is_copy(value.as_bytes()) && !is_copy(independent.as_bytes()));
+        assert!(
+            copy::is_value_of_copy(value.as_bytes())
+                && !copy::is_value_of_copy(independent.as_bytes())
+        );
     }
 
     let go_zero = ("user.rpc/7".to_owned(), "10.0.0.3:9000".to_owned());
     assert_eq!(copy(Layout::GoZero), go_zero);
 
+    let (key, value) = copy(Layout::Plain);
+    assert!(is_copy(&KeyValueView {
+        key: key.into(),
+        value: value.into(),
+        ..KeyValueView::default()
+    }));
+
     let mut labelled = user();
     let label = ("copy_of".to_owned(), "x".to_owned());
     labelled.metadata.extend([label]);
-    assert!(!is_copy(Layout::Kratos.value(&labelled).as_bytes()));
+    assert!(!copy::is_value_of_copy(
+        Layout::Kratos.value(&labelled).as_bytes()
+    ));
 }
 
 #[test]

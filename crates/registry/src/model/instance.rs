@@ -157,7 +157,7 @@ impl Instance {
             .endpoints
             .iter()
             .find(|endpoint| !endpoint.is_callable());
-        let reason = if self.endpoints.is_empty() {
+        let reason = if self.endpoints.is_empty() && !self.is_worker() {
             "it has no endpoint".to_owned()
         } else if let Some(endpoint) = uncallable {
             format!(

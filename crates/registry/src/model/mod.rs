@@ -3,6 +3,7 @@
 mod endpoint;
 mod finishing;
 mod instance;
+mod labels;
 mod native_value;
 mod service_name;
 mod ulid;

@@ -60,7 +60,7 @@ impl Namesakes {
             let is_own = match original {
                 Some(original) => self.has_label(original),
                 // The original is in another namespace, where the layouts were chosen explicitly.
-                None => keys.iter().any(|kv| layout::is_copy(&kv.value)),
+                None => keys.iter().any(|kv| layout::is_copy(kv)),
             };
             (!is_own).then(|| keys[0])
         })

@@ -6,6 +6,7 @@
 use std::{
     io::{self, IsTerminal},
     os::unix::process::ExitStatusExt,
+    path::Path,
     process::{ExitStatus, Stdio},
     time::Duration,
 };
@@ -21,11 +22,14 @@ use tokio::{
 /// The interval between checks whether the group still has processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Stops the process group `$1` when stdin closes, and kills it after `$2` seconds.
+/// Stops the process group `$1` when stdin closes, and kills it after `$2` seconds. Then it removes the
+/// directory `$3`, if one is given.
 ///
 /// The watchdog is a shell, so that it survives `killall -9 catena`. Linux's parent-death signal
 /// would reach only the first process of the command.
-const WATCHDOG: &str = r#"read -r line
+const WATCHDOG: &str = r#"directory=$3
+trap '[ -z "$directory" ] || rm -rf -- "$directory"' EXIT
+read -r line
 kill -TERM "-$1" 2>/dev/null || exit
 left=$2
 while [ "$left" -gt 0 ]; do
@@ -47,6 +51,16 @@ pub struct Program {
 impl Program {
     /// Starts a command, which has `stop_timeout` to exit after SIGTERM.
     pub fn start(command: &mut Command, stop_timeout: Duration) -> io::Result<Self> {
+        Self::start_with_secrets(command, stop_timeout, None)
+    }
+
+    /// Like [`start`](Self::start). If this process dies, the watchdog also removes a temporary directory
+    /// with the command's secrets.
+    pub fn start_with_secrets(
+        command: &mut Command,
+        stop_timeout: Duration,
+        directory: Option<&Path>,
+    ) -> io::Result<Self> {
         let name = command.process_group(0).as_std().get_program().to_owned();
         // A process outside the foreground group is suspended if it reads from the terminal.
         if io::stdin().is_terminal() {
@@ -58,7 +72,7 @@ impl Program {
             child.map_err(|error| io::Error::other(format!("cannot start {name:?}: {error}")))?;
         let group = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
         let group = group.ok_or_else(|| io::Error::other("the command has no process id"))?;
-        let watchdog = start_watchdog(group, stop_timeout).inspect_err(|error| {
+        let watchdog = start_watchdog(group, stop_timeout, directory).inspect_err(|error| {
             tracing::warn!(
                 %error,
                 "cannot start /bin/sh as a watchdog: if this process is killed, the command keeps \
@@ -126,11 +140,16 @@ impl Program {
     }
 }
 
-fn start_watchdog(group: Pid, stop_timeout: Duration) -> io::Result<Child> {
+fn start_watchdog(
+    group: Pid,
+    stop_timeout: Duration,
+    directory: Option<&Path>,
+) -> io::Result<Child> {
     Command::new("/bin/sh")
         .args(["-c", WATCHDOG, "catena-watchdog"])
         .arg(group.as_raw_nonzero().to_string())
         .arg(stop_timeout.as_secs().max(1).to_string())
+        .args(directory)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .process_group(0)

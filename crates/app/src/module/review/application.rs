@@ -37,11 +37,27 @@ pub(super) async fn refusal(lookup: &Lookup<'_>, document: &DraftDocument<'_>) -
             .then(|| document.refuse("", format!("publish it in the application {main}")));
     }
 
+    if let Some((name, _profile)) = document.name.app().app().split_once('@')
+        && used_modules(lookup).any(|module| module.name() == name && is_for(module, document))
+    {
+        let message = format!(
+            "has no effect, because built-in services read no profile: publish it in the application \
+             {name}, in the namespace of its environment"
+        );
+        return Some(document.refuse("", message));
+    }
+
     lookup.draft.apply?;
     let table = misplaced_tables(lookup, document).pop()?;
     let application = document.name.app().app();
     let message = format!("has no effect in {application}: move it into the directory {table}");
     Some(document.refuse(table, message))
+}
+
+/// Whether a document has settings of a built-in service. A team's own service can have the same name.
+fn is_for(module: &dyn Module, document: &DraftDocument<'_>) -> bool {
+    has_documents(module)
+        && (has_settings(module, &document.tree) || has_any(&document.tree, &["log-level"]))
 }
 
 /// The tables in a document whose service does not read the documents of that application.

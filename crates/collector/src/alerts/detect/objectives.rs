@@ -131,6 +131,17 @@ impl Objectives {
         Self::new(entries.unwrap_or_default()).map_err(|problem| reader.invalid(PATH, problem))
     }
 
+    /// These objectives, with the default one turned off unless an entry sets it.
+    pub(crate) fn without_default(mut self) -> Self {
+        let off = Objective {
+            is_enabled: false,
+            ..DEFAULT
+        };
+        let of_all_services = self.entries.entry(String::new()).or_default();
+        of_all_services.entry(String::new()).or_insert(off);
+        self
+    }
+
     pub(super) fn new(entries: Vec<Entry>) -> Result<Self, String> {
         if entries.len() > ENTRIES_MAX {
             return Err(format!("expected at most {ENTRIES_MAX} entries"));

@@ -94,6 +94,28 @@ pub(in crate::routing) fn for_service(
     }
 
     inject_headers(headers);
+    set_framing(headers, protocol, &found, is_chunked);
+}
+
+/// Changes the headers of a program's own call. The service gets all but the hop-by-hop ones, as in a
+/// direct call.
+pub(super) fn for_callee(request: &mut Request<Body>, protocol: Protocol) {
+    let mut found = Found::in_request(request.headers());
+    found.removed.others.retain(|it| !is_reserved(it.as_str()));
+    let is_chunked = protocol == Protocol::Http && needs_chunks(request, found.announces_trailers);
+
+    let headers = request.headers_mut();
+    headers.remove(header::HOST);
+    found.removed.remove_from(headers);
+    if found.cookies > 1 {
+        join_values(headers, &header::COOKIE, b"; ");
+    }
+    inject_headers(headers);
+    set_framing(headers, protocol, &found, is_chunked);
+}
+
+/// Sets the hop-by-hop headers that concern the bodies.
+fn set_framing(headers: &mut HeaderMap, protocol: Protocol, found: &Found, is_chunked: bool) {
     if found.accepts_trailers || protocol == Protocol::Grpc {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     }

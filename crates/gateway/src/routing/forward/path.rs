@@ -67,7 +67,11 @@ pub(super) async fn correct_location(
 
 /// The `Location` for a path of the service; `None` if the route does not lead to it.
 fn for_client(path: &str, route: &RouteSettings) -> Option<HeaderValue> {
-    let path = route.client_path(path)?;
+    on_same_site(&route.client_path(path)?)
+}
+
+/// A `Location` without a host.
+pub(super) fn on_same_site(path: &str) -> Option<HeaderValue> {
     // For browsers, `//name` and `/\name` are URLs of another site, also with tabs in between.
     let path = path.trim_start_matches(['/', '\\', '\t']);
     HeaderValue::try_from(format!("/{path}")).ok()

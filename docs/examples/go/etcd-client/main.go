@@ -1,7 +1,5 @@
-// The service greeter, with Gin, gRPC and etcd's client. It uses no library of Catena; see docs/services/go.md.
+// The service greeter registers itself, and watches its configuration, with etcd's own client. See docs/services/etcd-clients.md.
 package main
-
-//go:generate protoc -I pb -I ../../../proto/example --go_out=pb --go_opt=paths=source_relative,Muser.proto=example.com/greeter/pb --go-grpc_out=pb --go-grpc_opt=paths=source_relative,Muser.proto=example.com/greeter/pb greeter.proto user.proto
 
 import (
 	"context"

@@ -1,0 +1,19 @@
+config: config
+namespace: dev
+
+programs:
+  prices:
+    command: [go, run, ./prices]
+    scheme: grpc
+    settings: json
+    watch: [prices, pb]
+  api:
+    command: [go, run, ./api]
+    health: /healthz
+    calls: [prices]
+    watch: [api, pb]
+  reporter:
+    command: [go, run, ./reporter]
+    worker: true
+    calls: [api]
+    watch: [reporter]

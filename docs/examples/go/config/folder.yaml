@@ -1,0 +1,2 @@
+name: cafe
+services: [api]

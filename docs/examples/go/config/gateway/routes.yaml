@@ -1,0 +1,6 @@
+gateway:
+  groups:
+    cafe:
+      routes:
+        - { path: "/prices/{item}", methods: [GET], service: api }
+        - { path: "/prices/{item}/events", methods: [GET], service: api }

@@ -1,0 +1,3 @@
+menu:
+  coffee: 350
+  tea: 300
