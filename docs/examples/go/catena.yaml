@@ -6,12 +6,12 @@ programs:
     command: [go, run, ./prices]
     scheme: grpc
     settings: json
-    watch: [prices, pb]
+    watch: [prices, pb, serve]
   api:
     command: [go, run, ./api]
     health: /healthz
     calls: [prices]
-    watch: [api, pb]
+    watch: [api, pb, serve]
   reporter:
     command: [go, run, ./reporter]
     worker: true

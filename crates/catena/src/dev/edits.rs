@@ -5,7 +5,9 @@
 
 use std::{
     collections::BTreeMap,
+    fs,
     future::pending,
+    hash::{DefaultHasher, Hasher},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::{Duration, Instant, SystemTime},
@@ -13,7 +15,7 @@ use std::{
 
 use catena_util::task::spawn_blocking;
 use ignore::{
-    WalkBuilder,
+    Match, WalkBuilder,
     gitignore::{Gitignore, GitignoreBuilder},
 };
 use tokio::time::sleep;
@@ -52,8 +54,16 @@ const PAUSE_FACTOR: u32 = 30;
 /// How long files must stay unchanged. Editors, formatters and git write in several steps.
 const SETTLE_TIME: Duration = Duration::from_millis(100);
 
-/// The time of the last change, the size and the inode of each file.
-type Listing = BTreeMap<PathBuf, (Option<SystemTime>, u64, u64)>;
+type Listing = BTreeMap<PathBuf, FileState>;
+
+#[derive(Clone, Copy, PartialEq)]
+struct FileState {
+    /// The times of the last changes of the content and of the inode, and the size. The file is read only
+    /// when these change.
+    stamp: (Option<SystemTime>, [i64; 2], u64),
+    /// A program that writes the same generated file at each start must not restart for ever.
+    content_hash: u64,
+}
 
 /// Some files below a directory.
 #[derive(Clone, Debug)]
@@ -87,7 +97,7 @@ impl Selection {
         }
     }
 
-    fn list(&self) -> Listing {
+    fn list(&self, known: &Listing) -> Listing {
         let walk = WalkBuilder::new(&self.root)
             .standard_filters(self.obeys_git)
             .hidden(true)
@@ -102,7 +112,20 @@ impl Selection {
                 && self.selects(entry.path())
                 && let Ok(file) = entry.metadata()
             {
-                let state = (file.modified().ok(), file.len(), file.ino());
+                let stamp = (
+                    file.modified().ok(),
+                    [file.ctime(), file.ctime_nsec()],
+                    file.len(),
+                );
+                let unchanged = known.get(entry.path()).filter(|known| known.stamp == stamp);
+                let state = unchanged.copied().unwrap_or_else(|| {
+                    let mut hasher = DefaultHasher::new();
+                    hasher.write(&fs::read(entry.path()).unwrap_or_default());
+                    FileState {
+                        stamp,
+                        content_hash: hasher.finish(),
+                    }
+                });
                 listing.insert(entry.into_path(), state);
             }
         }
@@ -110,8 +133,14 @@ impl Selection {
     }
 
     fn selects(&self, file: &Path) -> bool {
-        let matched = || self.patterns.matched_path_or_any_parents(file, false);
-        !self.obeys_git || matched().is_ignore()
+        if !self.obeys_git {
+            return true;
+        }
+        let paths = file.ancestors().take_while(|path| *path != self.root);
+        let matches: Vec<_> = paths
+            .map(|path| self.patterns.matched(path, path != file))
+            .collect();
+        matches.iter().any(Match::is_ignore) && !matches.iter().any(Match::is_whitelist)
     }
 }
 
@@ -150,7 +179,7 @@ impl Edits {
 
     /// Waits for a change, and returns the name of one changed file. This is cancel-safe.
     pub(super) async fn next(&mut self) -> String {
-        let Some(selection) = &self.selection else {
+        let Some(selection) = self.selection.clone() else {
             return pending().await;
         };
 
@@ -159,6 +188,7 @@ impl Edits {
             let begun = Instant::now();
             let listing = self.list().await;
             let Some(file) = first_difference(&self.known, &listing) else {
+                self.known = listing;
                 sleep(PAUSE_MIN.max(begun.elapsed() * PAUSE_FACTOR)).await;
                 continue;
             };
@@ -178,21 +208,21 @@ impl Edits {
         let Some(selection) = self.selection.clone() else {
             return Listing::new();
         };
-        let listed = spawn_blocking(move || selection.list()).await;
+        let known = self.known.clone();
+        let listed = spawn_blocking(move || selection.list(&known)).await;
         listed.unwrap_or_default()
     }
 }
 
 fn first_difference<'a>(old: &'a Listing, new: &'a Listing) -> Option<&'a Path> {
     let mut files = new.keys().chain(old.keys());
-    let changed = files.find(|file| old.get(*file) != new.get(*file));
+    let hash = |listing: &Listing, file: &Path| listing.get(file).map(|state| state.content_hash);
+    let changed = files.find(|file| hash(old, file) != hash(new, file));
     changed.map(PathBuf::as_path)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     #[test]
@@ -218,7 +248,9 @@ mod tests {
             (&["api", "!*.db"], "api/main.go"),
             (&[".", "!worker"], "api/app.db api/main.go"),
         ] {
-            let listing = Selection::new(root.path(), patterns).unwrap().list();
+            let listing = Selection::new(root.path(), patterns)
+                .unwrap()
+                .list(&Listing::new());
             let names = listing.keys().map(|it| it.strip_prefix(&root).unwrap());
             let names = Vec::from_iter(names.map(|it| it.to_str().unwrap()));
             assert_eq!(names.join(" "), expected, "{patterns:?}");

@@ -8,6 +8,7 @@ use tokio::{process::Command, sync::watch};
 
 use super::{
     edits::Edits,
+    environment::use_store,
     output::{FOLDER, Output},
 };
 
@@ -27,16 +28,8 @@ impl Folder {
         let catena = std::env::current_exe().context("cannot find the path of this program")?;
         let mut command = Command::new(catena);
         command.arg("apply").arg(&self.path).arg("--prune");
-        command.args([
-            "--endpoints",
-            &self.endpoints,
-            "--namespace",
-            &self.namespace,
-        ]);
-        // These variables are for another store.
-        for name in ["CATENA_CACERT", "CATENA_CERT", "CATENA_KEY"] {
-            command.env_remove(name);
-        }
+        command.args(["--namespace", &self.namespace]);
+        use_store(&mut command, &self.endpoints);
 
         let captured = self.output.capture(FOLDER, &mut command)?;
         let mut program = Program::start(&mut command, STOP_TIMEOUT)?;

@@ -16,6 +16,7 @@
 
 mod command;
 mod edits;
+mod environment;
 mod folder;
 mod output;
 mod plan;

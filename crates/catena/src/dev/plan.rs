@@ -207,7 +207,7 @@ mod tests {
             ("    port: 70000", "programs.api.port"),
             ("    dir: none", "is not a directory"),
             ("    watch: [../other]", "below the directory"),
-            ("    command: y", "command"),
+            ("    command: y", "duplicate key"),
             ("  web: {command: npm start}", "a list"),
             (
                 "  web: {command: x, worker: true, port: 80}",

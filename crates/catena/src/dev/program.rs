@@ -18,7 +18,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{edits::Edits, output::Output};
+use super::{edits::Edits, environment::use_store, output::Output};
 use crate::register::{Settings, Surroundings};
 
 /// How long the callers need to notice a restart. Most of them are in this process.
@@ -39,6 +39,8 @@ pub(super) struct DevProgram {
     pub(super) name: String,
     pub(super) app: App,
     pub(super) settings: Settings,
+    /// The store of `dev`.
+    pub(super) endpoints: String,
     /// Variables besides those of `catena register`.
     pub(super) variables: Vec<(String, String)>,
     /// The programs that must be up before this one starts, unless they exit.
@@ -121,6 +123,7 @@ impl DevProgram {
         // Some tools that watch files exit when their input ends.
         let (input, _open_input) = io::pipe()?;
         command.stdin(input).envs(self.variables.iter().cloned());
+        use_store(&mut command, &self.endpoints);
         let captured = self.output.capture(&self.name, &mut command)?;
         let mut program = surroundings.start_program(command, &self.settings)?;
 

@@ -1,6 +1,12 @@
 //! Runs a [`Plan`] beside the store and the services: the folder, the programs, and then the user's command.
 
-use std::{collections::BTreeMap, future::pending, process::ExitCode, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::pending,
+    io::{self, IsTerminal},
+    process::ExitCode,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, bail, ensure};
 use catena_app::module::{
@@ -18,6 +24,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     edits::{Edits, Selection},
+    environment::use_store,
     folder::Folder,
     output::Output,
     plan::Plan,
@@ -74,13 +81,8 @@ pub(super) async fn run(
 
 impl<'a> Running<'a> {
     fn new(process: &'a Process, plan: Plan, output: Output) -> Self {
-        let mut addresses = vec![
-            ("CATENA_ENDPOINTS".to_owned(), process.store.address()),
-            (
-                "CATENA_NAMESPACE".to_owned(),
-                process.app().namespace().to_owned(),
-            ),
-        ];
+        let namespace = process.app().namespace().to_owned();
+        let mut addresses = vec![("CATENA_NAMESPACE".to_owned(), namespace)];
         let gateways = process.urls.iter().filter(|(it, _)| it.is_entry_point());
         addresses.extend(gateways.map(|(_, url)| ("GATEWAY_URL".to_owned(), url.clone())));
 
@@ -152,6 +154,7 @@ impl<'a> Running<'a> {
                 name: planned.name.clone(),
                 app: settings.app(self.process.app().kv())?,
                 settings,
+                endpoints: endpoints.clone(),
                 variables: variables.clone(),
                 callees,
                 state,
@@ -254,6 +257,12 @@ impl<'a> Running<'a> {
         let (name, arguments) = self.plan.command.split_first().context("no command")?;
         let mut command = Command::new(name);
         command.args(arguments).envs(self.addresses.iter().cloned());
+        use_store(&mut command, &self.process.store.address());
+        if io::stdin().is_terminal() {
+            // Only the process group of `dev` may read the terminal, and Ctrl-C reaches all of it.
+            let status = command.kill_on_drop(true).status().await;
+            return Ok(exit_code(status.with_context(|| format!("cannot start {name:?}"))?).into());
+        }
         let program = Program::start(&mut command, COMMAND_STOP_TIMEOUT)?;
         let status = self.command.insert(program).wait().await?;
         Ok(exit_code(status).into())

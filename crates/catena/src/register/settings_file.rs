@@ -1,7 +1,7 @@
 //! [`SettingsFile`]: a program's merged documents, in a file that follows their changes.
 
 use std::{
-    fs::Permissions,
+    fs::{File, Permissions},
     io::Write,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
@@ -26,6 +26,8 @@ pub(super) struct SettingsFile {
     pub(super) path: PathBuf,
     _following: AbortOnDropHandle<()>,
     pub(super) directory: TempDir,
+    /// systemd deletes old files in `/tmp`, but not below a locked directory.
+    _lock: File,
 }
 
 struct Writer {
@@ -58,6 +60,9 @@ impl SettingsFile {
             .permissions(Permissions::from_mode(0o700))
             .tempdir()
             .context("cannot create a directory for the settings: set TMPDIR to a writable one")?;
+        let lock = File::open(directory.path())?;
+        // Some file systems cannot lock a directory.
+        let _unprotected_otherwise = lock.try_lock_shared();
         let path = directory.path().join(match format {
             SettingsFormat::Json => "settings.json",
             SettingsFormat::Yaml => "settings.yaml",
@@ -76,6 +81,7 @@ impl SettingsFile {
             path,
             _following: AbortOnDropHandle::new(spawn(writer.follow())),
             directory,
+            _lock: lock,
         })
     }
 }
@@ -85,7 +91,11 @@ async fn wait_until_usable(config: &Config, id: &str) -> Result<()> {
     let mut logged = String::new();
     while let Some(problem) = config.problem() {
         if problem != logged {
-            tracing::warn!(instance = id, problem, "the program waits for its settings");
+            tracing::warn!(
+                instance = id,
+                problem,
+                "the program waits for its settings; sealed values need --config-keys"
+            );
             logged = problem;
         }
         status.changed().await?;
@@ -118,7 +128,7 @@ impl Writer {
         if self.written.as_ref() != Some(&tree) {
             let text = match self.format {
                 SettingsFormat::Json => serde_json::to_string_pretty(&*tree)?,
-                SettingsFormat::Yaml => serde_yaml_ng::to_string(&*tree)?,
+                SettingsFormat::Yaml => yaml(&tree, 0),
             };
             replace(&self.path, &text)
                 .with_context(|| format!("cannot write {}", self.path.display()))?;
@@ -129,10 +139,56 @@ impl Writer {
     }
 }
 
+/// YAML that all readers agree on. Those of YAML 1.1 take a bare `NO` or `12:30` for no text, and `1e-6` for
+/// no number, so each text has quotes, and no number has an exponent.
+fn yaml(value: &Value, indent: usize) -> String {
+    let mut text = String::new();
+    let mut add = |head: &str, inner: &Value| {
+        let is_block = inner.as_object().is_some_and(|map| !map.is_empty())
+            || inner.as_array().is_some_and(|list| !list.is_empty());
+        let separator = if is_block { '\n' } else { ' ' };
+        text += &format!("{:indent$}{head}{separator}{}", "", yaml(inner, indent + 2));
+    };
+
+    match value {
+        Value::Object(map) if !map.is_empty() => {
+            for (key, inner) in map {
+                add(&format!("{}:", Value::from(key.as_str())), inner);
+            }
+        }
+        Value::Array(list) if !list.is_empty() => list.iter().for_each(|inner| add("-", inner)),
+        Value::Number(number) if number.is_f64() => {
+            let number = number.as_f64().unwrap_or_default();
+            let fraction = if number.fract() == 0.0 { ".0" } else { "" };
+            return format!("{number}{fraction}\n");
+        }
+        _ => return format!("{value}\n"),
+    }
+    text
+}
+
 /// Replaces a file by renaming a new one, so that no reader sees a part.
 fn replace(path: &Path, text: &str) -> Result<()> {
     let mut file = NamedTempFile::new_in(path.parent().context("it has no directory")?)?;
     file.write_all(text.as_bytes())?;
     file.persist(path)?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn yaml_has_no_value_that_depends_on_the_reader() {
+        let tree = json!({"a": [{"on": "NO"}, []], "b": {"rate": 1e-6, "whole": 2.0}, "c": "x\ny"});
+        let text = yaml(&tree, 0);
+        assert_eq!(
+            text,
+            "\"a\":\n  -\n    \"on\": \"NO\"\n  - []\n\"b\":\n  \"rate\": 0.000001\n  \"whole\": 2.0\n\"c\": \"x\\ny\"\n"
+        );
+        assert_eq!(serde_yaml_ng::from_str::<Value>(&text).unwrap(), tree);
+    }
 }

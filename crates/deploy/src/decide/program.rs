@@ -46,6 +46,12 @@ fn unit(program: &Program, description: &Description) -> String {
     let mut words = vec![program.name().to_owned()];
     words.extend(program.endpoint.iter().map(|url| format!("--url={url}")));
     words.extend(program.description.flags());
+    let version = program.entry.service_version.iter();
+    words.extend(version.map(|version| format!("--service-version={version}")));
+    if !program.description.calls.is_empty() || program.description.settings.is_some() {
+        // The program can then restart during an outage of the store.
+        words.push("--cache-file=catena-cache.json".to_owned());
+    }
     if description.renews() {
         for holder in program.holders(description.namespace()) {
             let file = holder.certificate_file();

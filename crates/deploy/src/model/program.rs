@@ -45,6 +45,9 @@ pub struct ProgramEntry {
     /// Time for the program to finish its requests and streams when it is stopped [default: 30s]
     #[arg(long, value_name = "TIME")]
     stop_timeout: Option<String>,
+    /// Version of the program, for canary releases
+    #[arg(long, value_name = "VERSION")]
+    pub(crate) service_version: Option<String>,
     /// Take the health check, calls, settings and stop timeout from this catena.yaml
     #[arg(long, value_name = "FILE")]
     #[serde(skip)]
@@ -96,11 +99,14 @@ impl ProgramEntry {
             return Ok(self);
         };
         let described = Project::read_program(&path, &self.name).map_err(ProgramError::Project)?;
+        // As under `catena dev`. For grpcs://, the default check would only connect.
+        let is_grpc = described.scheme().to_ascii_lowercase().starts_with("grpc");
+        let health = described.health.or(is_grpc.then(|| "grpc".to_owned()));
         if self.calls.is_empty() {
             self.calls = described.calls;
         }
         Ok(Self {
-            health: self.health.or(described.health),
+            health: self.health.or(health),
             settings: self.settings.or(described.settings),
             stop_timeout: self.stop_timeout.or(described.stop_timeout),
             ..self
@@ -116,6 +122,7 @@ impl ProgramEntry {
             ("health", &self.health),
             ("settings", &self.settings),
             ("stop-timeout", &self.stop_timeout),
+            ("service-version", &self.service_version),
         ] {
             text.extend(value.iter().map(|it| format!("{key} = {}\n", quoted(it))));
         }

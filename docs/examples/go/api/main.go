@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log"
-	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"example.com/greeter/pb"
+	"example.com/greeter/serve"
 	"github.com/gin-gonic/gin"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -73,10 +73,13 @@ func main() {
 	router.GET("/prices/:item", handlers.price)
 	router.GET("/prices/:item/events", handlers.events)
 
-	address := net.JoinHostPort(os.Getenv("HOST"), os.Getenv("PORT"))
-	server := &http.Server{Addr: address, Handler: router, ReadHeaderTimeout: 10 * time.Second}
+	listener, err := serve.Listen("http/1.1")
+	if err != nil {
+		log.Fatal(err)
+	}
+	server := &http.Server{Handler: router, ReadHeaderTimeout: 10 * time.Second}
 	go func() {
-		if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
+		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			log.Fatal(err)
 		}
 	}()

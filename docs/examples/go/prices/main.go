@@ -4,13 +4,13 @@ package main
 import (
 	"context"
 	"log"
-	"net"
 	"os"
 	"os/signal"
 	"sync/atomic"
 	"syscall"
 
 	"example.com/greeter/pb"
+	"example.com/greeter/serve"
 	"github.com/fsnotify/fsnotify"
 	"github.com/spf13/viper"
 	"google.golang.org/grpc"
@@ -76,7 +76,7 @@ func main() {
 	stopping, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	context.AfterFunc(stopping, server.GracefulStop)
 
-	listener, err := net.Listen("tcp", net.JoinHostPort(os.Getenv("HOST"), os.Getenv("PORT")))
+	listener, err := serve.Listen("h2")
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -191,7 +191,7 @@ async fn worker_has_a_status_and_traces() -> Result<()> {
             directory.path().display()
         ),
     ])?;
-    site.wait_for("ctl svc ls collector", " up").await?;
+    site.wait_for("ctl svc ls catena-collector", " up").await?;
 
     let server = Server::start("stock").await?;
     let _stock = site

@@ -195,6 +195,19 @@ fn two_commands_run_side_by_side_and_return_their_codes() {
 }
 
 #[test]
+fn command_does_not_reach_the_store_that_the_shell_names() {
+    let mut command = catena();
+    command
+        .env("ETCDCTL_ENDPOINTS", "https://127.0.0.1:1")
+        .env("ETCDCTL_CERT", "/none");
+    command
+        .args(["dev", "--gateway-built-in=none", "--"])
+        .arg(framework::catena_binary());
+    let done = output(command.args(["etcdctl", "put", "a", "1"]));
+    assert_eq!(stdout(&done), "OK\n", "{done:?}");
+}
+
+#[test]
 fn command_does_not_run_if_a_program_fails() {
     let project = Project::new();
     project.write("stock/main.py", "not Python at all");

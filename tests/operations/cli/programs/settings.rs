@@ -88,7 +88,7 @@ async fn program_does_not_start_with_a_secret_that_it_cannot_open() -> Result<()
 
     let (code, printed) = register.wait().await?;
     assert!(
-        code == 0 && printed.contains("password: plain"),
+        code == 0 && printed.contains(r#""password": "plain""#),
         "{printed}"
     );
     Ok(())
