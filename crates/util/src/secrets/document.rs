@@ -82,6 +82,7 @@ fn secret_at(text: &str, at: usize, aliases: &HashSet<&str>) -> Option<Range<usi
         }
         b':' => mysql_password(text, at + 1),
         b' ' | b'\t' => property_password(text, at),
+        b',' => argument_after_flag(text, at),
         b'>' if is_secret_name(before) => element_text(text, at),
         b'&' if aliases.contains(name_at(text, at + 1)) => {
             anchored_value(text, at + 1 + name_at(text, at + 1).len())
@@ -114,11 +115,12 @@ fn url_password(text: &str, start: usize) -> Option<Range<usize>> {
     Some(start + text[user.clone()].find(':')? + 1..user.end)
 }
 
-/// As in `root:PASSWORD@tcp(db:3306)/shop`.
+/// As in `root:PASSWORD@tcp(db:3306)/shop`, or `root:PASSWORD@/shop` for the default address.
 fn mysql_password(text: &str, start: usize) -> Option<Range<usize>> {
     let rest = &text[start..text.floor_char_boundary(start + PASSWORD_BYTES_MAX)];
     let word = rest.split(|c: char| c.is_whitespace() || c == '"').next()?;
-    Some(start..start + word.rfind("@tcp(").or_else(|| word.rfind("@unix("))?)
+    let ends = ["@tcp(", "@tcp/", "@unix(", "@(", "@/"].into_iter();
+    Some(start..start + ends.filter_map(|end| word.rfind(end)).max()?)
 }
 
 /// Whether a text ends like `name: DB_PASSWORD, value`, as in Kubernetes and in XML.
@@ -130,12 +132,14 @@ fn follows_secret_name(text: &str) -> bool {
     })
 }
 
-/// As in the line `db.password PASSWORD` of Java's properties, and in the configuration of Redis.
+/// As in the line `db.password PASSWORD` of Java's properties or of Redis, and in a command with
+/// `--requirepass PASSWORD`.
 fn property_password(text: &str, space: usize) -> Option<Range<usize>> {
     let before = text[..space].trim_end_matches(is_in_name);
     let name = &text[before.len()..space];
     // `token expired` is a sentence.
-    let is_setting = name.contains("pass") || name.contains(['-', '_', '.']);
+    let is_setting =
+        name.contains("pass") || name == "masterauth" || name.contains(['-', '_', '.']);
 
     let is_first = || {
         before
@@ -144,14 +148,38 @@ fn property_password(text: &str, space: usize) -> Option<Range<usize>> {
             .next_back()
             .is_none_or(|c| "\n\u{feff}".contains(c))
     };
-    if !(is_setting && is_secret_name(name.as_bytes()) && is_first()) {
+    let is_flag = name.starts_with("--");
+    if !(is_setting && is_secret_name(name.as_bytes()) && (is_flag || is_first())) {
         return None;
     }
 
     let line = text[space..].lines().next()?.trim_end();
     let value = line.trim_start();
-    let is_value = !value.starts_with([':', '=']) && !value.contains(char::is_whitespace);
-    is_value.then(|| space + line.len() - value.len()..space + line.len())
+    let start = space + line.len() - value.len();
+    if value.starts_with(['"', '\'']) {
+        return Some(start + 1..start + quoted_length(value, &value[..1]));
+    }
+
+    let is_end = |c: char| c.is_whitespace() || (is_flag && c == '"');
+    let (word, rest) = value.split_at(value.find(is_end).unwrap_or(value.len()));
+    let is_last = rest.is_empty() || rest.trim_start().starts_with('#');
+    let is_value = !word.starts_with([':', '=']) && !word.starts_with("--") && (is_flag || is_last);
+    is_value.then(|| start..start + word.len())
+}
+
+/// As in `["--requirepass", "PASSWORD"]`.
+fn argument_after_flag(text: &str, comma: usize) -> Option<Range<usize>> {
+    let flag = text[..comma].trim_end_matches(['"', '\'']);
+    let name = &flag[flag.trim_end_matches(is_in_name).len()..];
+    if !name.starts_with("--") || !is_secret_name(name.as_bytes()) {
+        return None;
+    }
+    let value = text[comma + 1..].trim_start();
+    let start = text.len() - value.len();
+    if value.starts_with(['"', '\'']) {
+        return Some(start + 1..start + quoted_length(value, &value[..1]));
+    }
+    Some(start..end_of(text, start, |c| c.is_whitespace() || ",]".contains(c)))
 }
 
 /// As in `<password>PASSWORD</password>`.

@@ -2,9 +2,9 @@
 
 /// In lower case, and without punctuation.
 #[rustfmt::skip]
-const WORDS: [&str; 20] = [
-    "accesskey", "accountkey", "apikey", "authorization", "catenatracekey", "credential", "jsessionid", "passphrase", "passw",
-    "passwd", "password", "passwordhash", "privatekey", "pwd", "requirepass", "secret", "secretkey", "signingkey",
+const WORDS: [&str; 21] = [
+    "accesskey", "accountkey", "apikey", "authorization", "catenatracekey", "credential", "jsessionid", "masterauth", "passphrase",
+    "passw", "passwd", "password", "passwordhash", "privatekey", "pwd", "requirepass", "secret", "secretkey", "signingkey",
     "subscriptionkey", "token",
 ];
 
@@ -46,7 +46,10 @@ pub fn is_secret_name(text: &[u8]) -> bool {
     let name = normalized(&end);
     let singular = name.strip_suffix('s').unwrap_or(&name);
     // The digest of a document would let a reader test guesses.
-    name.ends_with("sha256") || WORDS.iter().any(|word| singular.ends_with(word))
+    name.ends_with("sha256")
+        || WORDS
+            .iter()
+            .any(|word| name.ends_with(word) || singular.ends_with(word))
 }
 
 /// Whether text of an unknown form, such as the `Debug` output of a struct, may have a secret.
@@ -74,6 +77,7 @@ mod tests {
             "signingKey",
             "catena_trace_key",
             "credentials",
+            "requirepass",
         ] {
             assert!(is_secret_name(name.as_bytes()), "{name}");
             assert!(mentions_secret(name) && may_be_secret(name), "{name}");
