@@ -42,4 +42,6 @@ pub struct ClientInfo {
     pub address: String,
     /// The common name of its verified certificate.
     pub certificate: Option<String>,
+    /// What the backend keeps for as long as the connection is open.
+    pub kept: std::sync::Mutex<Option<std::sync::Arc<dyn std::any::Any + Send + Sync>>>,
 }

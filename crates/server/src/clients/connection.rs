@@ -50,6 +50,16 @@ impl ClientConnection {
         Ok(client)
     }
 
+    /// Keeps the last client open until the connection ends. A call of the JSON API has a value of this type
+    /// of its own.
+    pub(crate) fn keep_client(&self) {
+        if let Some((_, client)) = self.last.lock().take()
+            && let Ok(mut kept) = self.info.kept.lock()
+        {
+            *kept = Some(client);
+        }
+    }
+
     /// Without a user, the client has the name in its certificate, as in the audit log.
     pub(crate) fn client_with_user(&self, server: &Server, user: Option<&str>) -> Arc<Client> {
         let user = user.or(self.info.certificate.as_deref());

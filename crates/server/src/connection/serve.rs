@@ -88,6 +88,7 @@ impl ConnectionInfo {
                 .client
                 .as_ref()
                 .map(|names| names.common_name.clone()),
+            ..ClientInfo::default()
         });
 
         let certificate = opened.client.as_ref().map(|names| ClientCertificate {

@@ -70,6 +70,7 @@ impl Backend for LocalServices {
             let response = services
                 .call(request.map(Incoming::Local), &connection)
                 .await;
+            connection.keep_client();
             response.map(Body::new)
         })
     }

@@ -3,6 +3,10 @@
 use catena_audit::clients::{ClientList, ClientUsage};
 use catena_client::{Kv, Options, Remote, pb, request};
 use framework::eventually;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
 use crate::{
     fixture::{MemberFixture, TIMEOUT},
@@ -55,6 +59,21 @@ async fn requests_bytes_and_watches_are_counted_also_after_the_connection_has_cl
         client.connections + client.watches == 0 && traffic.requests >= 5 && kilobytes == (10, 30)
     })
     .await;
+}
+
+#[tokio::test]
+async fn idle_connection_of_the_json_api_is_listed() {
+    let fixture = MemberFixture::start().await;
+    let address = fixture.url("").replace("http://", "");
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let request =
+        "POST /v3/kv/range HTTP/1.1\r\nhost: a\r\ncontent-length: 14\r\n\r\n{\"key\":\"YQ==\"}";
+    stream.write_all(request.as_bytes()).await.unwrap();
+    stream.read_u8().await.unwrap();
+    expect(&fixture, "one", |client| client.connections == 1).await;
+
+    drop(stream);
+    expect(&fixture, "one", |client| client.connections == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
