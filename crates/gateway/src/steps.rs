@@ -160,7 +160,10 @@ impl Steps {
 
             // A job waits for its worker when it runs.
             becomes_job = policies.permit_jobs() && self.jobs.accepts(request);
-            if !becomes_job {
+            if becomes_job {
+                // The router of the gateway's own routes sees only the job.
+                policies.name_request();
+            } else {
                 places = policies.take_places(request)?;
                 admission = Some(policies.admit(places.clone()).await?);
             }

@@ -3,7 +3,11 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use catena_client::{Kv, request};
+use catena_client::{
+    Kv,
+    pb::TxnRequest,
+    request::{self, Operation},
+};
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use tokio::{
@@ -145,6 +149,40 @@ impl Registry {
         self.put_json(key, &over).await
     }
 
+    /// Sets the fields of an override that `change` has, and keeps the others.
+    #[doc(hidden)]
+    pub async fn change_override(
+        &self,
+        service: &ServiceName,
+        id: &str,
+        change: Override,
+    ) -> Result<()> {
+        let key = layout::override_key(self.namespace(), service, id);
+        loop {
+            let found = self.kv().range(request::get(key.clone())).await?;
+            let stored = found.kvs.first().map(|kv| kv.view());
+            let revision = stored.as_ref().map_or(0, |kv| kv.mod_revision);
+            let before = stored.and_then(|kv| serde_json::from_slice(&kv.value).ok());
+            let mut over: layout::StoredOverride = before.unwrap_or_default();
+            over.expires = false;
+            over.fields = Override {
+                enabled: change.enabled.or(over.fields.enabled),
+                weight: change.weight.or(over.fields.weight),
+                status: change.status.or(over.fields.status),
+            };
+
+            let value = serde_json::to_vec(&over).unwrap_or_default();
+            let txn = TxnRequest {
+                compare: vec![request::modified_at(key.clone(), revision)],
+                success: vec![request::put(key.clone(), value).op()],
+                failure: Vec::new(),
+            };
+            if self.kv().txn(txn).await?.succeeded {
+                return Ok(());
+            }
+        }
+    }
+
     /// Removes an override.
     pub async fn clear_override(&self, service: &ServiceName, id: &str) -> Result<()> {
         let key = layout::override_key(self.namespace(), service, id);
@@ -234,6 +272,15 @@ impl Registry {
         let mut names = recent.services().await;
         names.extend(prefixed.into_iter().map(|service| service.name));
         Ok(names)
+    }
+
+    /// Reads the instances of any number of services from the store, without following them.
+    #[doc(hidden)]
+    pub async fn stored_instances_of(
+        &self,
+        services: &[ServiceName],
+    ) -> Result<Vec<Arc<Instance>>> {
+        self.lister().instances_of(services).await
     }
 
     /// Reads an instance from the store, and not from the state of discovery, which can be behind.

@@ -60,8 +60,8 @@ async fn develop() -> Result<()> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn run(registry: Target) -> Result<()> {
-    let mut chain = Chain::new(registry).await?;
-    let result = with_time_limit(TIME_LIMIT, release(&mut chain)).await;
+    let chain = Chain::new(registry).await?;
+    let result = with_time_limit(TIME_LIMIT, release(&chain)).await;
     chain.finish(result)
 }
 
@@ -156,7 +156,7 @@ impl Environment {
 }
 
 /// E1, E2. Version 2 of `prices` gets another menu from a gray rule, so that its answers can be counted.
-async fn release(chain: &mut Chain) -> Result<()> {
+async fn release(chain: &Chain) -> Result<()> {
     copy_example(Path::new(&chain.path("go")))?;
     let (staging, _running) = Environment::start(chain, "staging").await?;
     let (production, mut running) = Environment::start(chain, "production").await?;

@@ -89,6 +89,12 @@ impl Offer {
         format!("/{}/v1/{namespace}/omitted", Self::KEY_ROOT)
     }
 
+    /// The key with the services that the configured routes call, separated by commas.
+    #[doc(hidden)]
+    pub fn routed_key(namespace: &str) -> String {
+        format!("/{}/v1/{namespace}/routed", Self::KEY_ROOT)
+    }
+
     /// The names of the services that the last gateway to start does not offer, and that do not run.
     pub async fn unused(
         kv: &dyn Kv,

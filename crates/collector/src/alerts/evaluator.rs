@@ -42,7 +42,7 @@ use super::{
 };
 use crate::{
     KEY_ROOT,
-    health::{Check, DeclaredChecks, StoreHealth, roster::Roster},
+    health::{Check, DeclaredChecks, StoreHealth, receivers, roster::Roster},
     history::{History, Source},
 };
 
@@ -256,6 +256,9 @@ impl Alerts {
             self.history
                 .add_versions(&registered, Source::Registry, now_ms());
             checks.extend(declared);
+            checks.extend(receivers::alerting(
+                self.receivers.iter().map(Receiver::status),
+            ));
             checks.extend(store.borrow().checks(now_ms()));
             self.declared.name_old_databases(&mut checks, limit).await;
 

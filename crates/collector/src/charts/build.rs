@@ -82,16 +82,6 @@ fn periods(mut buckets: &[Arc<Bucket>], step_ms: i64) -> impl Iterator<Item = &[
     })
 }
 
-/// The time that the buckets cover. Those of several collectors can overlap, or leave gaps.
-fn seconds(buckets: &[Arc<Bucket>]) -> f64 {
-    let (mut covered_ms, mut end_ms) = (0, i64::MIN);
-    for bucket in buckets {
-        covered_ms += (bucket.end_ms - bucket.start_ms.max(end_ms)).max(0);
-        end_ms = end_ms.max(bucket.end_ms);
-    }
-    covered_ms.max(1) as f64 / 1000.0
-}
-
 fn point(buckets: &[Arc<Bucket>], service: &str, is_shown: impl Fn(&LineKey) -> bool) -> Point {
     let mut by_caller = BTreeMap::<&str, Figures>::new();
     let lines = buckets.iter().flat_map(|it| it.lines.figures.of(service));
@@ -105,8 +95,8 @@ fn point(buckets: &[Arc<Bucket>], service: &str, is_shown: impl Fn(&LineKey) -> 
     Point {
         start_ms: buckets.first().map_or(0, |it| it.start_ms),
         end_ms: buckets.iter().map(|it| it.end_ms).max().unwrap_or(0),
-        own: Summary::of(&own, seconds(buckets)),
-        of_callers: Summary::of(&of_callers, seconds(buckets)),
+        own: Summary::of(&own, Bucket::covered_seconds(buckets)),
+        of_callers: Summary::of(&of_callers, Bucket::covered_seconds(buckets)),
         caller: caller.map_or("", |(name, _)| name).to_owned(),
     }
 }
@@ -129,7 +119,10 @@ fn versions(
 
     let summary = |(name, [own, of_callers]): (&str, [Figures; 2])| {
         let figures = if own.count > 0 { own } else { of_callers };
-        (name.to_owned(), Summary::of(&figures, seconds(buckets)))
+        (
+            name.to_owned(),
+            Summary::of(&figures, Bucket::covered_seconds(buckets)),
+        )
     };
     versions.into_iter().map(summary).collect()
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use catena_app::module::built_in;
 use catena_client::pb::KeyValueView;
-use catena_registry::{Endpoint, Status, Ulid};
+use catena_registry::{Endpoint, Override, Status, Ulid};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -66,6 +66,7 @@ struct NativeValue {
     status: Status,
     #[serde(default)]
     version: String,
+    enabled: Option<bool>,
     endpoints: Vec<Endpoint>,
     #[serde(default)]
     metadata: BTreeMap<String, Value>,
@@ -83,7 +84,7 @@ impl NativeValue {
         if self.metadata.contains_key(RESTARTING_LABEL) {
             Status::Up
         } else {
-            self.status
+            for_callers(self.status, self.enabled)
         }
     }
 
@@ -98,6 +99,15 @@ impl NativeValue {
             addresses: self.endpoints.iter().map(Endpoint::address).collect(),
             is_running: matches!(self.status, Status::Up | Status::Draining),
         }
+    }
+}
+
+/// An instance that gets no calls does not count as up. One with weight 0 gets them if there is no other.
+fn for_callers(status: Status, enabled: Option<bool>) -> Status {
+    if status == Status::Up && enabled == Some(false) {
+        Status::Draining
+    } else {
+        status
     }
 }
 
@@ -181,6 +191,39 @@ impl Listing {
         }
     }
 
+    /// Applies the overrides, whose names are `SERVICE/ID`, to the instances of the native layout.
+    pub(super) fn apply_overrides(&mut self, overrides: &Keys) {
+        for (name, kv) in overrides {
+            let Ok(over) = serde_json::from_slice::<Override>(&kv.value) else {
+                continue;
+            };
+            let service = name
+                .rsplit_once('/')
+                .and_then(|(service, _)| self.services.get_mut(service));
+            let end = format!("/{name}");
+            for instance in service
+                .into_iter()
+                .flat_map(|service| &mut service.instances)
+            {
+                if instance
+                    .stored
+                    .as_ref()
+                    .is_some_and(|(key, _)| key.ends_with(end.as_bytes()))
+                {
+                    let status = over.status.unwrap_or(instance.status);
+                    instance.status = for_callers(status, over.enabled);
+                }
+            }
+        }
+    }
+
+    /// Lists these services, also if they have never run.
+    pub(super) fn expect<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
+        for name in names {
+            self.services.entry(name.to_owned()).or_default();
+        }
+    }
+
     /// The instances of a built-in service do not count, because they say nothing about a team's service.
     pub(super) fn has_instances(&self, service: &str) -> bool {
         let service = self.services.get(service);
@@ -197,7 +240,7 @@ impl Listing {
         let Some(endpoint) = instance.endpoints.first() else {
             return;
         };
-        // Discovery can be behind the native keys of this listing.
+        // It has registered after the native keys of this listing were read.
         if instance.epoch != Ulid::NIL {
             return;
         }
@@ -207,11 +250,7 @@ impl Listing {
             .entry(instance.service.to_string())
             .or_default();
         service.instances.push(Instance {
-            status: if instance.enabled {
-                instance.status
-            } else {
-                Status::Draining
-            },
+            status: for_callers(instance.status, Some(instance.enabled)),
             machine: endpoint.host.clone(),
             is_built_in: false,
             stored: None,

@@ -27,7 +27,7 @@ mod member;
 pub(crate) mod processes;
 mod progress;
 mod quorum;
-mod receivers;
+pub(crate) mod receivers;
 pub(crate) mod renewal;
 pub(crate) mod roster;
 mod services;

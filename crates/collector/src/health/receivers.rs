@@ -1,11 +1,12 @@
 //! The checks of the receivers of alerts. Only problems are listed, because a receiver that has had no
 //! alert yet is not known to work.
 
+use catena_exporter::COLLECTOR;
 use catena_middleware::Result;
 
 use super::{Check, State};
 use crate::{
-    alerts::{ReceiverStatus, time},
+    alerts::{AlertKind, ReceiverStatus, time},
     client::cause,
 };
 
@@ -47,6 +48,16 @@ fn check_collector(id: &str, receivers: &[ReceiverStatus], most: usize) -> Vec<C
         checks.push(Check::new("collector", id, detail).with(State::Warning, SAME_RECEIVERS));
     }
     checks
+}
+
+/// The checks with which a collector alerts its other receivers, and the console, of one that fails.
+pub(crate) fn alerting(receivers: impl Iterator<Item = ReceiverStatus>) -> Vec<Check> {
+    let check = |receiver: ReceiverStatus| {
+        let detail = format!("cannot deliver alerts: {}", receiver.error?);
+        let check = Check::of_alert(AlertKind::Service, (COLLECTOR, &receiver.name), detail);
+        Some(check.with(State::Failure, REPAIR))
+    };
+    receivers.filter_map(check).collect()
 }
 
 fn failure(collector: &str, receiver: &ReceiverStatus) -> Option<Check> {

@@ -8,12 +8,13 @@
 //!
 //! A built-in service is no longer expected once the gateways leave it out, until it is up again.
 //!
-//! Services of other frameworks have their keys below a prefix of their own.
+//! Services of other frameworks have their keys below a prefix of their own. They have no namespace, so
+//! `default` expects all of them, and any other namespace those that its routes call.
 //!
 //! Gateways are not registered. Each has a record with a lease in the configuration centre, which
 //! stands for its registration here.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use catena_app::{App, module::Offer};
 use catena_client::{
@@ -22,8 +23,7 @@ use catena_client::{
     request::{self, Operation},
 };
 use catena_data::now_ms;
-use catena_registry::{Discovery, Registry, ServiceName, Status};
-use catena_util::task::try_join_all;
+use catena_registry::{Registry, ServiceName, Status, layout::overrides_prefix};
 use tokio::{time::timeout, try_join};
 use tonic::Code;
 
@@ -58,8 +58,10 @@ pub(crate) struct Roster {
     registry_prefix: String,
     gateway_prefix: String,
     omitted_key: String,
-    /// Finds the services of other frameworks. They have no namespace, so only `default` expects them.
-    other_layouts: Option<Registry>,
+    routed_key: String,
+    overrides_prefix: String,
+    registry: Registry,
+    expects_all_layouts: bool,
 }
 
 impl Roster {
@@ -72,7 +74,10 @@ impl Roster {
             registry_prefix: format!("/registry/v1/{namespace}/"),
             gateway_prefix: format!("/config-listener/v1/{namespace}/{GATEWAY}/"),
             omitted_key: Offer::omitted_key(namespace),
-            other_layouts: (namespace == "default").then(|| app.registry()),
+            routed_key: Offer::routed_key(namespace),
+            overrides_prefix: overrides_prefix(namespace),
+            registry: app.registry(),
+            expects_all_layouts: namespace == "default",
         }
     }
 
@@ -121,12 +126,14 @@ impl Roster {
     }
 
     async fn read(&self) -> catena_registry::Result<Listing> {
-        let (mut roster, native, registry, gateways, omitted) = try_join!(
+        let (mut roster, native, registry, gateways, omitted, routed, overrides) = try_join!(
             self.below(&self.foreign_prefix),
             self.below(&self.prefix),
             self.below(&self.registry_prefix),
             self.below_if_allowed(&self.gateway_prefix),
-            self.below_if_allowed(&self.omitted_key)
+            self.below_if_allowed(&self.omitted_key),
+            self.below_if_allowed(&self.routed_key),
+            self.below_if_allowed(&self.overrides_prefix)
         )?;
         roster.extend(native);
         for (_, omitted) in omitted.iter().flatten() {
@@ -134,11 +141,37 @@ impl Roster {
         }
 
         let mut listing = Listing::new(roster, registry, gateways);
-        if let Some(registry) = &self.other_layouts {
-            add_other_layouts(&mut listing, registry).await?;
+        listing.apply_overrides(&overrides.unwrap_or_default());
+        for (_, routed) in routed.iter().flatten() {
+            listing.expect(String::from_utf8_lossy(&routed.value).split_terminator(','));
         }
+        self.add_other_layouts(&mut listing).await?;
         listing.separate_namesakes();
         Ok(listing)
+    }
+
+    /// Adds the instances of the services that have none in the native layout.
+    async fn add_other_layouts(&self, listing: &mut Listing) -> catena_registry::Result<()> {
+        let expected = listing.services.keys();
+        let mut names: BTreeSet<_> = expected
+            .filter_map(|name| ServiceName::lenient(name).ok())
+            .collect();
+        if self.expects_all_layouts {
+            names.extend(self.registry.service_names(SEARCH_AGE_MAX).await?);
+        }
+        names.retain(|name| name.as_str() != GATEWAY && !listing.has_instances(name.as_str()));
+        if names.is_empty() {
+            return Ok(());
+        }
+
+        for instance in self
+            .registry
+            .stored_instances_of(&Vec::from_iter(names))
+            .await?
+        {
+            listing.add_foreign(&instance);
+        }
+        Ok(())
     }
 
     async fn below_if_allowed(&self, prefix: &str) -> Result<Option<Keys>> {
@@ -192,23 +225,4 @@ impl Roster {
         }
         Ok(())
     }
-}
-
-/// Adds the instances of the services that have none in the native layout.
-async fn add_other_layouts(
-    listing: &mut Listing,
-    registry: &Registry,
-) -> catena_registry::Result<()> {
-    let mut names = registry.service_names(SEARCH_AGE_MAX).await?;
-    let expected = listing.services.keys();
-    names.extend(expected.filter_map(|name| ServiceName::lenient(name).ok()));
-    names.retain(|name| name.as_str() != GATEWAY && !listing.has_instances(name.as_str()));
-
-    let reads = Vec::from_iter(names.iter().map(|name| registry.instances(name)));
-    for snapshot in try_join_all(reads).await? {
-        for instance in snapshot.instances.iter() {
-            listing.add_foreign(instance);
-        }
-    }
-    Ok(())
 }

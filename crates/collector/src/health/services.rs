@@ -10,6 +10,8 @@ use crate::alerts::AlertKind;
 
 const START: &str = "read its log, and start it; if it was removed on purpose, run `catena ctl \
     alerts forget SERVICE`";
+const START_ROUTED: &str = "start it, or correct the route; for a service of another framework, \
+    a user of the store may need `catena ctl grant --discover`";
 const ASK_READYZ: &str =
     "`/readyz` of an instance says why it is not ready; `catena ctl svc ls` shows overrides";
 const NEEDS_QUORUM: &str =
@@ -66,13 +68,21 @@ fn check_service(name: &str, service: &Service) -> Check {
     {
         let start = START.replace("SERVICE", name);
         let advice = if all == 0 { &start } else { ASK_READYZ };
-        let detail = format!("no instance is up; the last ran on {machines}");
+        let mut detail = format!("no instance is up; the last ran on {machines}");
+        if count(Status::Draining) > 0 {
+            detail += &format!("; drained or disabled: {}", count(Status::Draining));
+        }
         return about(name, detail).with(State::Failure, advice);
+    }
+
+    if all == 0 {
+        let detail = "a route calls it, but it has no instance";
+        return about(name, detail).with(State::Warning, START_ROUTED);
     }
 
     let state = if up == 0 && down > 0 {
         State::Failure
-    } else if down > 0 || count(Status::Starting) == all {
+    } else if down > 0 || up == 0 {
         State::Warning
     } else {
         State::Ok
@@ -93,6 +103,7 @@ mod tests {
 
     fn key(name: &str, value: &str) -> (String, KeyValueView) {
         let kv = KeyValueView {
+            key: format!("/{name}").into(),
             value: value.to_owned().into(),
             ..KeyValueView::default()
         };
@@ -151,6 +162,7 @@ mod tests {
             (Some("m0"), &[Draining], State::Failure, "/readyz"),
             (Some("m0"), &[], State::Failure, "alerts forget shop"),
             (None, &[Starting], State::Warning, "/readyz"),
+            (None, &[Draining], State::Warning, "overrides"),
             (None, &[Starting, Down], State::Failure, "/readyz"),
         ];
         for (in_roster, statuses, state, advice) in cases {
@@ -188,6 +200,27 @@ mod tests {
             let describe = |check: &Check| format!("{} {:?}", check.subject, check.state);
             let found: Vec<_> = found.iter().map(describe).collect();
             assert_eq!(found.join(", "), expected);
+        }
+    }
+
+    #[test]
+    fn service_is_healthy_only_if_it_can_get_calls() {
+        for (over, expected) in [
+            (r#"{"weight": 0}"#, State::Ok),
+            (r#"{"enabled": false}"#, State::Failure),
+            (r#"{"status": "draining"}"#, State::Failure),
+        ] {
+            let mut listing = listing(Some("m0"), &[Status::Up]);
+            listing.apply_overrides(&vec![
+                key("shop/0", over),
+                key("shop/10", r#"{"enabled": false}"#),
+            ]);
+            listing.expect(["stock"].into_iter());
+            let states: Vec<_> = checks(Ok(listing))
+                .iter()
+                .map(|check| check.state)
+                .collect();
+            assert_eq!(states, [expected, State::Warning], "{over}");
         }
     }
 

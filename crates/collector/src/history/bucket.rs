@@ -25,6 +25,17 @@ impl Bucket {
         }
     }
 
+    /// The time that buckets cover, in the order of their starts. Those of several collectors can overlap, or
+    /// leave gaps.
+    pub(crate) fn covered_seconds(buckets: &[Arc<Self>]) -> f64 {
+        let (mut covered_ms, mut end_ms) = (0, i64::MIN);
+        for bucket in buckets {
+            covered_ms += (bucket.end_ms - bucket.start_ms.max(end_ms)).max(0);
+            end_ms = end_ms.max(bucket.end_ms);
+        }
+        covered_ms.max(1) as f64 / 1000.0
+    }
+
     /// The length of the period.
     pub(crate) fn seconds(&self) -> f64 {
         (self.end_ms - self.start_ms).max(1) as f64 / 1000.0

@@ -70,6 +70,8 @@ struct State {
     stored: BTreeMap<i64, Arc<Bucket>>,
     /// How often `stored` has gained figures.
     restorations: u64,
+    /// When a process has last reported.
+    reported_ms: i64,
     /// By the service and id of their first instance.
     processes: BTreeMap<(String, String), Arc<ProcessReport>>,
 }
@@ -128,7 +130,19 @@ impl History {
             state.processes.clear();
         }
 
+        // Processes report all the time, so they have been sending their figures to another collector.
+        let is_resumed = !report.instances.is_empty() && now_ms - state.reported_ms > length;
+        if !report.instances.is_empty() {
+            state.reported_ms = now_ms;
+        }
         let is_new = advance(&mut state.fine, now_ms, length);
+        if is_new
+            && is_resumed
+            && let Some(bucket) = state.fine.back_mut()
+        {
+            // The report has the figures since the one before it.
+            Arc::make_mut(bucket).start_ms = now_ms - millis(self.report_interval());
+        }
         advance(&mut state.coarse, now_ms, COARSE * length);
         if is_new {
             state.trim(now_ms, length);

@@ -44,11 +44,21 @@ impl NodeFigures<'_> {
                     self.own.add(figures);
                 }
             }
+            add_missed_failures(own, figures);
         }
 
         if !has_own {
             self.own = self.of_callers.clone();
         }
+        add_missed_failures(&mut self.own, &self.of_callers);
+    }
+}
+
+/// A service misses failures that it does not sample, or that end it before it reports. Its callers count all.
+fn add_missed_failures(own: &mut Figures, of_callers: &Figures) {
+    if of_callers.errors > own.errors {
+        own.errors = of_callers.errors;
+        own.count = own.count.max(of_callers.count);
     }
 }
 
@@ -166,6 +176,22 @@ impl<'a> Graph<'a> {
 mod tests {
     use super::*;
     use crate::directory::Registered;
+
+    #[test]
+    fn service_has_the_failures_that_only_its_callers_see() {
+        let figures = |count, errors| Figures {
+            count,
+            errors,
+            ..Figures::default()
+        };
+        let mut node = NodeFigures {
+            own: figures(10, 0),
+            of_callers: figures(40, 10),
+            ..NodeFigures::default()
+        };
+        node.complete();
+        assert_eq!(node.own.error_ratio(), 0.25);
+    }
 
     #[test]
     fn callers_give_the_figures_of_instances_that_have_none() {

@@ -13,7 +13,10 @@ use catena_util::task::spawn_blocking;
 use serde::Deserialize;
 
 use super::{Topology, graph::Graph};
-use crate::{Client, ProcessReport, history::History};
+use crate::{
+    Client, ProcessReport,
+    history::{Bucket, History},
+};
 
 /// How long an edge without operations stays in the graph, in fine buckets.
 const IDLE_KEPT: i64 = 360;
@@ -67,8 +70,21 @@ fn build(history: &History, period_ms: i64, now_ms: i64) -> Topology {
     earlier.for_each(|key| graph.add_idle(key));
     let instances = processes.iter().flat_map(|process| &process.instances);
     instances.for_each(|instance| graph.add_instance(instance));
-    let seconds = sum.seconds().max(history.report_interval().as_secs_f64());
+
+    // While processes report, a time without buckets is not an idle one: its figures are lost.
+    let mut seconds = sum.seconds();
+    if !processes.is_empty() {
+        seconds = covered_seconds(history.since(now_ms - period_ms), now_ms);
+    }
+    let seconds = seconds.max(history.report_interval().as_secs_f64());
     graph.finish(seconds, &history.directory)
+}
+
+fn covered_seconds(mut buckets: Vec<Arc<Bucket>>, now_ms: i64) -> f64 {
+    buckets.sort_by_key(|bucket| bucket.start_ms);
+    let end_ms = buckets.iter().map(|bucket| bucket.end_ms).max();
+    let future_ms = end_ms.map_or(0, |end_ms| (end_ms - now_ms).max(0));
+    Bucket::covered_seconds(&buckets) - future_ms as f64 / 1000.0
 }
 
 async fn processes(State(history): State<History>) -> Json<Vec<Arc<ProcessReport>>> {

@@ -3,7 +3,10 @@
 //! Agents use several versions of OpenTelemetry's semantic conventions, so most values have several keys.
 
 use catena_registry::balance::Class;
-use catena_telemetry::trace::otlp::common::v1::{KeyValue, any_value::Value};
+use catena_telemetry::trace::{
+    Span,
+    otlp::common::v1::{KeyValue, any_value::Value},
+};
 use http::Uri;
 
 use super::{
@@ -22,6 +25,8 @@ pub(super) struct Callee {
     pub(super) instance: String,
     /// Whether the status blames the request, as 404 does. Agents mark such a client span as failed.
     pub(super) has_refused: bool,
+    /// The time until the head of a stream, which only Catena's own spans have.
+    pub(super) first_byte_us: Option<i64>,
 }
 
 impl Callee {
@@ -37,6 +42,7 @@ impl Callee {
         Self {
             address: owned(&address(attributes).unwrap_or_default()),
             instance: owned(find(attributes, &["catena.instance"]).unwrap_or("")),
+            first_byte_us: number(attributes, &[Span::FIRST_BYTE]),
             has_refused: match grpc {
                 Some(code) => code > GRPC_UNKNOWN && Class::of_grpc(code) == Class::Success,
                 None => http.is_some_and(|it| it >= 400 && Class::of_http(it) == Class::Success),

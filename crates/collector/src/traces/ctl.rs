@@ -263,6 +263,9 @@ fn waterfall(trace: &Trace) -> String {
     if trace.logs_omitted > 0 {
         text += &format!(", log lines left out: {}", trace.logs_omitted);
     }
+    if trace.is_unsampled {
+        text += "\nnot sampled: only requests and calls to services that have failed or were slow are recorded";
+    }
 
     let table = table(&rows);
     let mut logs = [&[][..]]

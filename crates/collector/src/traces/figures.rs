@@ -3,6 +3,9 @@
 //! An edge between two services needs two spans: that of the caller, and the one below it. They come
 //! from different processes in any order, so each waits for the other. A call to the address of a
 //! registered instance counts at once, because an instance that is down sends no span.
+//!
+//! The span of a stream lasts until its end. Only the caller's span tells when its first byte came, so a
+//! long request waits for that span before it counts.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -27,6 +30,10 @@ use crate::directory::{Directory, InstanceName};
 
 /// How long a span waits. SDKs send their spans every 5 seconds.
 const WAIT_MS: i64 = 30_000;
+
+/// From this duration on, a request may be a stream. It waits this long for the span of Catena's call.
+const LONG_US: i64 = 250_000;
+const LONG_WAIT_MS: i64 = 4000;
 
 /// The most calls that wait. Beyond it, the oldest stop waiting earlier.
 const WAITING_MAX: usize = 50_000;
@@ -182,11 +189,19 @@ struct Call {
     is_matched: bool,
 }
 
+/// A request that may have been a stream.
+struct LongRequest {
+    caller: (u128, i64),
+    until_ms: i64,
+    counted: Counted,
+}
+
 /// The recent calls, by the trace and the span of their callers.
 #[derive(Default)]
 pub(super) struct Calls {
     calls: HashMap<(u128, i64), Call>,
     arrivals: VecDeque<(i64, (u128, i64))>,
+    long_requests: Vec<LongRequest>,
     /// The hashes of the ids in the last requests.
     requests: VecDeque<u64>,
     /// The routes and topics of each service, and the period in which they were seen.
@@ -223,11 +238,12 @@ impl Calls {
                 }
                 (_, false) => {
                     self.limit_names(&mut span, now_ms);
-                    counted.push(span.counted(&span.peer, &span.detail));
+                    counted.extend(self.count_or_hold(&span, now_ms));
                 }
             }
             self.pair(span, now_ms, &mut counted);
         }
+        self.release_long_requests(now_ms, &mut counted);
 
         while let Some(&(arrival_ms, key)) = self.arrivals.front()
             && (arrival_ms + WAIT_MS <= now_ms || self.arrivals.len() > WAITING_MAX)
@@ -238,6 +254,34 @@ impl Calls {
             counted.extend(caller.and_then(|caller| self.unanswered(&caller)));
         }
         counted.into_iter().map(|it| self.series(it)).collect()
+    }
+
+    fn count_or_hold(&mut self, span: &Observation, now_ms: i64) -> Option<Counted> {
+        let counted = span.counted(&span.peer, &span.detail);
+        let is_long = span.kind == Kind::Request && span.head.duration_us >= LONG_US;
+        let has_room = self.long_requests.len() < WAITING_MAX;
+        let Some(parent) = span.head.parent.filter(|_| is_long && has_room) else {
+            return Some(counted);
+        };
+        self.long_requests.push(LongRequest {
+            caller: (span.head.trace, parent),
+            until_ms: now_ms + LONG_WAIT_MS,
+            counted,
+        });
+        None
+    }
+
+    fn release_long_requests(&mut self, now_ms: i64, counted: &mut Vec<Counted>) {
+        let caller = |request: &LongRequest| self.calls.get(&request.caller)?.caller.as_ref();
+        let is_due =
+            |request: &mut LongRequest| request.until_ms <= now_ms || caller(request).is_some();
+        for mut request in self.long_requests.extract_if(.., is_due) {
+            if let Some(first_byte_us) = caller(&request).and_then(|it| it.callee.first_byte_us) {
+                let whole = &mut request.counted.figures;
+                *whole = figures(whole.count, first_byte_us, whole.errors > 0);
+            }
+            counted.push(request.counted);
+        }
     }
 
     fn series(&self, counted: Counted) -> Series {
@@ -432,6 +476,33 @@ mod tests {
                 assert_eq!(series[0], format!("{expected}//GET 0 of 1"));
             }
         }
+    }
+
+    #[test]
+    fn long_request_waits_for_its_caller_and_a_stream_counts_until_its_first_byte() {
+        let latency = |calls: &mut Calls, now_ms| calls.count(Vec::new(), now_ms)[0].1.clone();
+        let mut long = span(3, SERVER, false, "");
+        long["endTimeUnixNano"] = "2000001000".into();
+
+        let calls = &mut calls();
+        assert!(count(calls, SHOP, &long, 0).is_empty());
+        assert_eq!(latency(calls, LONG_WAIT_MS), figures(1, 2_000_000, false));
+
+        long["traceId"] = format!("{:032x}", 2).into();
+        let mut call = span(
+            2,
+            CLIENT,
+            false,
+            "peer.service=shop catena.first_byte_us=900",
+        );
+        call["traceId"] = long["traceId"].clone();
+        assert!(count(calls, SHOP, &long, 0).is_empty());
+        let resource = attributes("service.name=gateway catena.reports=1");
+        let group =
+            json!({"resource": {"attributes": resource}, "scopeSpans": [{"spans": [call]}]});
+        let request = serde_json::from_str(&json!({"resourceSpans": [group]}).to_string());
+        let series = calls.count(Batch::new(&request.unwrap(), 0).observations, 0);
+        assert_eq!(series[0].1, figures(1, 900, false));
     }
 
     #[test]

@@ -121,8 +121,10 @@ impl Ingest {
             added.map_err(|error| self.store.explain(error))?;
         }
 
-        let corrected = self.store.correct_times(batch.traces).await;
+        let corrected = self.store.correct_times(batch.traces.clone()).await;
         corrected.map_err(|error| self.store.explain(error))?;
+        let ended = self.store.end_streams(&batch.traces).await;
+        ended.map_err(|error| self.store.explain(error))?;
         rejected += self
             .store
             .add_logs(logs)

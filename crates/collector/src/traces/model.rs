@@ -12,12 +12,12 @@ pub const RESULTS_MAX: usize = 1000;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Search {
-    /// The name of the span's service.
+    /// The name of the span's service, or of the service that it calls.
     pub service: String,
-    /// The attribute `service.version` of the span's resource.
+    /// The version of that service.
     pub version: String,
-    /// A part of the span's name, in any letter case, such as a route. In double quotes, it matches
-    /// only whole words.
+    /// A part of the span's name or of its request's path, in any letter case. In double quotes, it
+    /// matches only whole words of the name.
     pub name: String,
     /// Whether the span has failed. `Ok` finds traces without a failed span.
     pub status: Option<Status>,
@@ -116,7 +116,7 @@ pub struct TraceSummary {
     pub name: String,
     /// When the earliest span has begun, since 1970.
     pub start_us: i64,
-    /// The time until the end of the last span.
+    /// The time until the end of the last span; for a stream, until its first byte.
     pub duration_us: i64,
     /// The number of spans.
     pub spans: u64,
@@ -152,6 +152,9 @@ pub struct Trace {
     /// The number of log lines that are left out, because the trace has too many.
     #[serde(default)]
     pub logs_omitted: u64,
+    /// Whether it was not sampled, and so has only the requests and calls that have failed or were slow.
+    #[serde(default)]
+    pub is_unsampled: bool,
 }
 
 /// A span in a waterfall.

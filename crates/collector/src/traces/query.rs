@@ -3,11 +3,18 @@
 use std::time::Duration;
 
 use catena_data::{Value, values};
+use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::{Search, Sort, Status, attributes, batch::NAME_BYTES_MAX};
 
 /// The attribute of a resource that has the version of its service.
 pub(super) const VERSION: &str = "service.version";
+
+/// The attributes with the path of a request. OpenTelemetry has renamed it, and agents send both forms.
+pub(super) const PATHS: [&str; 2] = ["url.path", "http.target"];
+
+/// OTLP's number for the span of a call.
+const CLIENT: u8 = 3;
 
 const SPANS_OF_TRACE: &str = "SELECT 1 FROM spans s WHERE s.trace = t.number";
 
@@ -66,15 +73,11 @@ impl Query {
             search.max_duration.map_or(i64::MAX, micros)
         ];
 
-        let mut span = names(search);
-        if span.0.is_empty() {
+        if search.service.is_empty() && search.version.is_empty() && search.name.is_empty() {
             of_trace.add("t.end_us - t.start_us BETWEEN ? AND ?", range);
         } else {
-            if search.status == Some(Status::Error) {
-                span.add("s.error IS NOT NULL", values![]);
-            }
-            span.add("s.duration_us BETWEEN ? AND ?", range);
-            of_spans.add(&format!("EXISTS ({SPANS_OF_TRACE}{})", span.0), span.1);
+            let (sql, values) = has_span(search, range);
+            of_spans.add(&sql, values);
         }
 
         for (key, value) in &search.attributes {
@@ -167,37 +170,101 @@ impl Query {
     }
 }
 
-/// The conditions on the service, the version and the name of the span `s`.
-fn names(search: &Search) -> Conditions {
+/// The condition that `t` has a span with the service, the version, the name, the status and a duration in the
+/// range. In place of the name, a request of the trace can have it as its path.
+fn has_span(search: &Search, range: Vec<Value>) -> (String, Vec<Value>) {
     let mut span = Conditions::default();
-    if !search.service.is_empty() {
-        span.add(
-            "s.resource IN (SELECT id FROM resources WHERE service = ?)",
-            values![&search.service],
+    if !search.service.is_empty() || !search.version.is_empty() {
+        let (sql, values) = of_service(&search.service, &search.version);
+        span.add(&sql, values);
+    }
+    if search.status == Some(Status::Error) {
+        span.add("s.error IS NOT NULL", values![]);
+    }
+    // The trace of a stream ends at its first byte.
+    span.add(
+        "MIN(s.duration_us, t.end_us - t.start_us) BETWEEN ? AND ?",
+        range,
+    );
+
+    let Conditions(others, mut values) = span;
+    let name = &search.name;
+    if name.is_empty() {
+        return (format!("EXISTS ({SPANS_OF_TRACE}{others})"), values);
+    }
+    if let Some(words) = name.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+        let (has_words, part) = contains("' ' || s.name || ' '", &format!(" {words} "));
+        values.extend(part);
+        return (
+            format!("EXISTS ({SPANS_OF_TRACE}{others} AND {has_words})"),
+            values,
         );
     }
 
-    if !search.version.is_empty() {
-        span.add(
-            "s.resource IN (SELECT id FROM resources WHERE instr(attributes, ?))",
-            values![attributes::pattern(VERSION, &search.version)],
+    let (has_name, part) = contains("s.name", name);
+    let (has_path, path) = has_path(name);
+    let sql = format!(
+        "(EXISTS ({SPANS_OF_TRACE}{others} AND {has_name})
+            OR EXISTS ({SPANS_OF_TRACE} AND {has_path}) AND EXISTS ({SPANS_OF_TRACE}{others}))"
+    );
+    (sql, [values.clone(), part, path, values].concat())
+}
+
+/// The condition that the span `s` is a request as the list shows it, such as `GET example.com/shop/7`.
+fn has_path(text: &str) -> (String, Vec<Value>) {
+    let (start, path) = text.split_at(text.find('/').unwrap_or(0));
+    let method = start.rsplit_once(' ').map_or("", |(method, _host)| method);
+    let path = utf8_percent_encode(path, CONTROLS).to_string();
+
+    let in_attribute =
+        "(SELECT instr(lower(CAST(substr(rest, 1, instr(rest, x'ff') - 1) AS TEXT)), lower(?))
+        FROM (SELECT substr(s.attributes, NULLIF(instr(s.attributes, ?), 0) + ?) AS rest))";
+    let mut values = values![method];
+    for key in PATHS.map(attributes::key_pattern) {
+        values.extend(values![&path, &key[..], key.len() as i64]);
+    }
+    let any = [in_attribute; PATHS.len()].join(" OR ");
+    (
+        format!("instr(lower(s.name), lower(?)) AND ({any})"),
+        values,
+    )
+}
+
+/// The condition that the span `s` is of a service and a version, or is a call to them. An empty text means any.
+pub(super) fn of_service(service: &str, version: &str) -> (String, Vec<Value>) {
+    let mut own = Conditions::default();
+    let mut call = Conditions::default();
+    if !service.is_empty() {
+        own.add("service = ?", values![service]);
+        call.add(
+            "instr(s.attributes, ?)",
+            values![attributes::pattern("peer.service", service)],
         );
     }
-
-    let words = search
-        .name
-        .strip_prefix('"')
-        .and_then(|it| it.strip_suffix('"'));
-    let (name, part) = match words {
-        Some(words) => ("' ' || s.name || ' '", format!(" {words} ")),
-        None => ("s.name", search.name.clone()),
-    };
-    if !part.is_ascii() {
-        span.add(&format!("{name} GLOB ?"), values![in_any_case(&part)]);
-    } else if !part.is_empty() {
-        span.add(&format!("instr(lower({name}), lower(?))"), values![part]);
+    if !version.is_empty() {
+        own.add(
+            "instr(attributes, ?)",
+            values![attributes::pattern(VERSION, version)],
+        );
+        call.add(
+            "instr(s.attributes, ?)",
+            values![attributes::pattern("catena.version", version)],
+        );
     }
-    span
+    let sql = format!(
+        "(s.resource IN (SELECT id FROM resources WHERE 1{}) OR s.kind = {CLIENT}{})",
+        own.0, call.0
+    );
+    (sql, [own.1, call.1].concat())
+}
+
+/// The condition that a text has a part, in any letter case.
+fn contains(text: &str, part: &str) -> (String, Vec<Value>) {
+    if part.is_ascii() {
+        (format!("instr(lower({text}), lower(?))"), values![part])
+    } else {
+        (format!("{text} GLOB ?"), values![in_any_case(part)])
+    }
 }
 
 /// A pattern for `GLOB`, because SQLite's `lower` knows only ASCII.

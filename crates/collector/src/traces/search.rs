@@ -5,12 +5,13 @@ use std::collections::HashMap;
 use catena_app::module::nearest;
 use catena_data::{FromRow, Row as SqlRow, Value, millis, row, values};
 use catena_middleware::{Error, Result, reasons};
+use catena_telemetry::trace::Span;
 use catena_util::{hex, task::spawn_blocking};
 
 use super::{
     Event, Link, RESULTS_MAX, Row, Search, SpanDetails, SpanKind, Trace, TraceSummary, attributes,
     ids::{self, invalid},
-    query::{Query, VERSION},
+    query::{PATHS, Query, VERSION, of_service},
     store::Store,
     waterfall::{self, Placed},
 };
@@ -38,12 +39,15 @@ impl Store {
     }
 
     pub(super) async fn search(&self, search: &Search, now_ms: i64) -> Result<Vec<TraceSummary>> {
-        let limit = check(search, now_ms)?;
-        if !search.service.is_empty() {
-            check_service(&search.service, &self.services().await?)?;
+        let found = self.find(search, now_ms).await?;
+        if found.is_empty() {
+            self.check_names(search).await?;
         }
-        self.check_version(search).await?;
+        Ok(found)
+    }
 
+    async fn find(&self, search: &Search, now_ms: i64) -> Result<Vec<TraceSummary>> {
+        let limit = check(search, now_ms)?;
         let mut query = Query::new(search, now_ms);
         if !search.id.is_empty() {
             query.select(ids::trace(&search.id)?);
@@ -61,24 +65,28 @@ impl Store {
         self.summaries(query.sql(None, limit)).await
     }
 
-    async fn check_version(&self, search: &Search) -> Result<()> {
-        if search.version.is_empty() {
-            return Ok(());
+    /// Fails if no span at all has the service or the version of a search, which is then likely a typo.
+    async fn check_names(
+        &self,
+        Search {
+            service, version, ..
+        }: &Search,
+    ) -> Result<()> {
+        if !service.is_empty() && !self.has_spans(service, "").await? {
+            return Err(unknown_service(service, &self.services().await?));
         }
+        if !version.is_empty() && !self.has_spans(service, version).await? {
+            return Err(invalid(format!(
+                "the collector has no such spans with {VERSION}={version}"
+            )));
+        }
+        Ok(())
+    }
 
-        let select =
-            "SELECT 1 FROM resources WHERE ? IN ('', service) AND instr(attributes, ?) LIMIT 1";
-        let values = values![
-            &search.service,
-            attributes::pattern(VERSION, &search.version)
-        ];
-        match self.database.query(select, values).await?.is_empty() {
-            true => Err(invalid(format!(
-                "the collector has no such spans with {VERSION}={}",
-                search.version
-            ))),
-            false => Ok(()),
-        }
+    async fn has_spans(&self, service: &str, version: &str) -> Result<bool> {
+        let (condition, values) = of_service(service, version);
+        let select = format!("SELECT 1 FROM spans s WHERE {condition} ORDER BY trace DESC LIMIT 1");
+        Ok(!self.database.query(&select, values).await?.is_empty())
     }
 
     async fn continue_after(&self, query: &mut Query, search: &Search) -> Result<()> {
@@ -136,6 +144,13 @@ impl Store {
         let trace = self.database.query(&trace, values![&id[..]]).await?;
         let trace = TraceRow::first(&trace)?.ok_or_else(|| missing(id))?;
 
+        let late = format!("SELECT 1 {of_trace} AND instr(attributes, ?) LIMIT 1");
+        let unsampled = attributes::pattern(Span::SAMPLED, "false");
+        let late = self
+            .database
+            .query(&late, values![&id[..], unsampled])
+            .await?;
+
         let (lines, logs_omitted) = self.logs(id).await?;
         let build = move || {
             let services = Resource::all(&services)?.into_iter();
@@ -145,6 +160,7 @@ impl Store {
                 id: hex(&id),
                 dropped: trace.dropped.cast_unsigned(),
                 logs_omitted,
+                is_unsampled: !late.is_empty(),
                 ..waterfall::arrange(spans.collect::<Result<_>>()?, lines, trace.received_ms)
             })
         };
@@ -199,11 +215,7 @@ fn check(search: &Search, now_ms: i64) -> Result<usize> {
     }
 }
 
-fn check_service(name: &str, known: &[String]) -> Result<()> {
-    if known.iter().any(|it| it == name) {
-        return Ok(());
-    }
-
+fn unknown_service(name: &str, known: &[String]) -> Error {
     let part = name.to_lowercase();
     let similar = known
         .iter()
@@ -218,9 +230,9 @@ fn check_service(name: &str, known: &[String]) -> Result<()> {
         ),
     };
 
-    Err(invalid(format!(
+    invalid(format!(
         "the collector has no spans of the service {name}; {hint}"
-    )))
+    ))
 }
 
 row! {
@@ -246,7 +258,7 @@ fn summary(row: &SqlRow) -> Result<TraceSummary> {
             .find_map(|key| attributes.get(*key))
             .map_or("", String::as_str)
     };
-    let target = first(&["url.path", "http.target"]);
+    let target = first(&PATHS);
 
     Ok(TraceSummary {
         host: first(&["server.address", "http.host", "net.host.name"]).to_owned(),

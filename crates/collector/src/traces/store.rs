@@ -4,16 +4,20 @@
 //! oldest traces are the first pages of the table, and deleting them frees whole pages. The file
 //! keeps its size, and SQLite reuses the pages.
 
-use std::{path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use catena_data::{Database, FromRow, Tables, is_transient, millis, row, values};
 use catena_middleware::{Error, Reason, Result};
+use catena_telemetry::trace::Span;
 use tokio::{
     sync::{Mutex, MutexGuard},
     time::sleep,
 };
 
-use super::batch::{Chunk, NEW_SPANS};
+use super::{
+    attributes,
+    batch::{Chunk, NEW_SPANS},
+};
 
 static TRACES_UNAVAILABLE: Reason = Reason::new(
     503,
@@ -151,6 +155,20 @@ impl Store {
 
         tx.insert_rows(NEW_SPANS, chunk.spans).await?;
         tx.commit().await
+    }
+
+    /// Lets those of these traces whose request is a stream end at its first byte, in searches.
+    pub(super) async fn end_streams(&self, traces: &BTreeSet<u128>) -> Result<()> {
+        let update = "UPDATE traces SET end_us = stream.end_us FROM (
+            SELECT t.number, (
+                SELECT start_us + CAST(substr(attributes, NULLIF(instr(attributes, ?), 0) + ?, 20) AS INTEGER)
+                FROM spans WHERE trace = t.number ORDER BY parent IS NOT NULL, start_us LIMIT 1) AS end_us
+            FROM traces t WHERE t.id IN (SELECT unhex(value) FROM json_each(?)) AND t.end_us - t.start_us >= 100000) stream
+            WHERE traces.number = stream.number AND stream.end_us < traces.end_us";
+        let key = attributes::key_pattern(Span::FIRST_BYTE);
+        let ids: serde_json::Value = traces.iter().map(|id| format!("{id:032x}")).collect();
+        let values = values![&key[..], key.len() as i64, ids.to_string()];
+        self.database.execute(update, values).await.map(drop)
     }
 
     /// Deletes the traces that are older than the retention.

@@ -556,3 +556,95 @@ fn only_figures_that_no_report_has_are_derived() {
         assert_eq!(keys, expected);
     }
 }
+
+#[tokio::test]
+async fn service_without_spans_is_found_by_the_calls_to_it_and_a_request_by_its_path() {
+    let collector = Collector::new().await;
+    let request = span(
+        [1, 9, 0, 2],
+        "GET /{*rest}",
+        &[("url.path", "/Shop/7"), ("k", "/other")],
+    );
+    let call = span(
+        [1, 8, 9, 3],
+        "GET",
+        &[("peer.service", "shop"), ("catena.version", "2")],
+    );
+    let other = span([2, 9, 0, 2], "POST /users", &[]);
+    collector
+        .add(&[group("catena-gateway", &[request, call, other])])
+        .await;
+
+    for (service, version, name, expected) in [
+        ("shop", "", "", &[1][..]),
+        ("shop", "2", "", &[1]),
+        ("", "", "/shop/7", &[1]),
+        ("shop", "", "hop/7", &[1]),
+        ("", "", "shop", &[1]),
+        ("", "", "GET example.com/shop", &[1]),
+        ("", "", "POST /shop/7", &[]),
+        ("", "", "/other", &[]),
+    ] {
+        let search = Search {
+            service: service.into(),
+            version: version.into(),
+            name: name.into(),
+            ..Search::default()
+        };
+        assert_eq!(
+            collector.find(search).await,
+            expected,
+            "{service} {version} {name}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn stream_is_as_slow_as_its_first_byte_whichever_span_comes_last() {
+    let collector = Collector::new().await;
+    let stream = span(
+        [1, 9000, 0, 2],
+        "GET /events",
+        &[("catena.first_byte_us", "3000")],
+    );
+    collector
+        .send(&[group(
+            "catena-gateway",
+            &[stream, span([2, 500, 0, 2], "GET /slow", &[])],
+        )])
+        .await;
+    collector
+        .send(&[group(
+            "shop",
+            &[span([1, 8000, 9000, 2], "GET /events", &[])],
+        )])
+        .await;
+
+    let search = Search {
+        sort: super::Sort::Slowest,
+        ..Search::default()
+    };
+    let found = collector.store.search(&search, 10_000).await.unwrap();
+    let durations: Vec<_> = found.iter().map(|trace| trace.duration_us).collect();
+    assert_eq!(durations, [500_000, 3000]);
+}
+
+#[tokio::test]
+async fn spans_can_be_compressed_with_deflate() {
+    let collector = Collector::new().await;
+    let mut encoder = flate2::write::ZlibEncoder::new(Vec::new(), Compression::fast());
+    let spans = request(&[group("shop", &[span([1, 1, 0, 2], "GET", &[])])]);
+    encoder.write_all(&spans.encode_to_vec()).unwrap();
+
+    let request = Request::post(HTTP_PATH)
+        .header("content-type", "application/x-protobuf")
+        .header("content-encoding", "deflate");
+    let request = request.body(Body::from(encoder.finish().unwrap()));
+    collector
+        .routes
+        .clone()
+        .call(request.unwrap())
+        .await
+        .unwrap();
+    assert_eq!(collector.find(Search::default()).await, [1]);
+}

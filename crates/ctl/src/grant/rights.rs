@@ -177,7 +177,8 @@ impl Service {
             prefixes.push(String::new());
         }
         if self.is_built_in("collector") {
-            // It checks that a gateway runs, and expects no service that the gateways leave out.
+            // It checks that a gateway runs, and expects the services that the gateways call.
+            prefixes.push(Offer::routed_key(&self.namespace));
             prefixes.push(Offer::omitted_key(&self.namespace));
             prefixes.push(self.key("config-listener", &format!("{GATEWAY}/")));
         }

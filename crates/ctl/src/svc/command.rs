@@ -34,9 +34,8 @@ pub(crate) enum Command {
     },
     /// Override the status, weight or availability that callers see of an instance
     ///
-    /// The override stays until it is cleared, even if the instance restarts. It replaces an
-    /// earlier override; for each flag that is left out, the value that the instance itself
-    /// registered applies.
+    /// The override stays until it is cleared, even if the instance restarts. A flag that is left out keeps
+    /// its earlier override.
     Override {
         /// The service
         service: String,

@@ -24,14 +24,14 @@ pub(super) async fn set(
         "nothing to override: set --enabled, --weight or --status, or remove an override with \
          --clear"
     );
-    let Some(before) = registry.stored_instance(service, id).await? else {
+    if registry.stored_instance(service, id).await?.is_none() {
         anyhow::bail!(
             "no instance {id:?} of {service:?} is registered; `catena ctl svc ls {service}` lists \
              all instances"
         );
-    };
+    }
 
-    registry.set_override(service, id, change).await?;
+    registry.change_override(service, id, change).await?;
     let Some(after) = wait_for_effect(registry, service, id, change).await? else {
         crate::print(&format!(
             "{service}/{id}: has left; the override applies if it returns"
@@ -43,12 +43,6 @@ pub(super) async fn set(
         state(&after.instance)
     ));
 
-    let is_only_weight = change.enabled.is_none() && change.status.is_none();
-    if is_only_weight && !before.instance.is_callable() && after.instance.is_callable() {
-        crate::print_to_stderr(
-            "warning: this replaces the earlier override, so the instance takes calls again",
-        );
-    }
     if !after.has_callable_instances {
         crate::print_to_stderr(format!("warning: no instance of {service} takes calls now"));
     }

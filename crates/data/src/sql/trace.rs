@@ -37,7 +37,8 @@ impl StatementTrace<'_> {
     pub fn finish<T>(self, result: &Result<T>) {
         let failure = result.as_ref().err().filter(|error| error.code() >= 500);
         if let Some(operation) = self.0 {
-            operation.finish(failure.map(|error| error.reason()));
+            let cause = failure.and_then(|error| error.causes());
+            operation.finish_with(failure.map(|error| error.reason()), cause.as_deref());
         }
     }
 }

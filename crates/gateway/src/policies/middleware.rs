@@ -220,6 +220,13 @@ impl RequestPolicies<'_> {
         self.own.permits_jobs() && self.further.is_empty()
     }
 
+    /// Names the current request after its policy, unless it has a route.
+    pub(crate) fn name_request(&self) {
+        if let Some(context) = catena_middleware::RequestContext::current() {
+            context.set_route(self.own.path());
+        }
+    }
+
     /// Counts the response as open. `None` if no policy limits the open responses.
     pub(crate) fn take_places(&self, request: &Request<Body>) -> Result<Option<Places>> {
         let mut places = Vec::new();

@@ -71,12 +71,19 @@ impl Policy {
         metrics: &PolicyMetrics,
     ) -> Self {
         let name = settings.label();
-        let limits = settings.limits.iter().map(|limit| {
-            let known = previous.and_then(|previous| previous.limits.find(limit));
-            known
-                .cloned()
-                .unwrap_or_else(|| Arc::new(RateLimit::new(&name, limit.clone(), metrics)))
-        });
+        // A limit that is listed twice would count each request twice.
+        let is_first = |(at, limit): &(usize, &_)| !settings.limits[..*at].contains(limit);
+        let limits = settings
+            .limits
+            .iter()
+            .enumerate()
+            .filter(is_first)
+            .map(|(_, limit)| {
+                let known = previous.and_then(|previous| previous.limits.find(limit));
+                known
+                    .cloned()
+                    .unwrap_or_else(|| Arc::new(RateLimit::new(&name, limit.clone(), metrics)))
+            });
 
         let known_open_limits = previous.map_or(&[][..], |previous| &previous.open_limits);
         let known_pool = previous.and_then(|previous| previous.pool.clone());
@@ -106,6 +113,11 @@ impl Policy {
     /// Whether a request can run as a job.
     pub(crate) fn permits_jobs(&self) -> bool {
         self.permits_jobs
+    }
+
+    /// The path of the policy, without its methods.
+    pub(crate) fn path(&self) -> &str {
+        self.name.rsplit(' ').next().unwrap_or_default()
     }
 
     pub(crate) fn limits(&self) -> &RateLimits {

@@ -31,6 +31,9 @@ pub(super) fn finish(
 
     let span = span.kept(context.started(), latency, has_failed)?;
     describe(&span, method, route);
+    if let Some(latency) = latency {
+        span.set_first_byte(latency);
+    }
 
     let status = Attribute::Integer(outcome.status.into());
     span.set("http.response.status_code", status);

@@ -35,7 +35,7 @@ impl<'a> DeliveryTrace<'a> {
         if let Some(span) = self.span.kept(started, latency, failure.is_some()) {
             message.describe(&span, "process");
             if let Some(error) = failure {
-                span.fail(error.reason());
+                span.fail_with(error.reason(), error.causes().as_deref());
             }
             span.end();
         }

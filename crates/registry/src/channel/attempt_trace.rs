@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use catena_telemetry::trace::{Attribute, Kind, Span, SpanKind};
-use http::{HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue, Method, Uri};
 use tokio::time::Instant;
 
 use super::{Call, shared_balancer::PickedInstance, timeout::Protocol};
@@ -12,12 +12,21 @@ use crate::balance::Class;
 /// The caller enforces the deadline too, and may cancel an attempt this much earlier.
 const DEADLINE_TOLERANCE: Duration = Duration::from_millis(10);
 
+/// What is called. A span can be recorded afterwards, when the request is gone.
+#[derive(Debug)]
+enum Called {
+    Http(Method),
+    Grpc(Uri),
+}
+
 /// An attempt within a traced request.
 #[derive(Debug)]
 pub(super) struct AttemptTrace {
     /// A span of the call lasts as long as its attempts.
     parent: Span,
     span: Option<Span>,
+    called: Called,
+    number: usize,
     picked: PickedInstance,
     deadline: Option<Instant>,
     /// The time until the head of the response.
@@ -31,35 +40,50 @@ impl AttemptTrace {
     pub(super) fn start(call: &Call, picked: &PickedInstance, protocol: Protocol) -> Option<Self> {
         let parent = Span::current().filter(|span| span.tracer().is_on())?;
         let span = parent.child(SpanKind::Client);
-        if let Some(span) = &span {
-            let (head, instance) = (call.head(), &picked.instance);
-            span.set_name(match protocol {
-                Protocol::Grpc => head.uri.path().trim_start_matches('/'),
-                Protocol::Http => head.method.as_str(),
-            });
-            match protocol {
-                Protocol::Grpc => span.set("rpc.system", "grpc".into()),
-                Protocol::Http => span.set("http.request.method", head.method.as_str().into()),
-            }
+        let id = Attribute::Text(&picked.instance.id);
+        parent.event("instance chosen", &[("id", id)]);
 
-            span.set("peer.service", instance.service.as_str().into());
-            span.set("catena.instance", Attribute::Text(&instance.id));
-            span.set(
-                "server.address",
-                Attribute::Text(&picked.endpoint.address()),
-            );
-            span.set("catena.attempt", Attribute::Integer(call.attempts() as i64));
-            parent.event("instance chosen", &[("id", Attribute::Text(&instance.id))]);
-        }
-
-        Some(Self {
+        let trace = Self {
             parent,
             span,
+            called: match protocol {
+                Protocol::Http => Called::Http(call.head().method.clone()),
+                Protocol::Grpc => Called::Grpc(call.head().uri.clone()),
+            },
+            number: call.attempts(),
             picked: picked.clone(),
             deadline: call.deadline,
             latency: None,
             has_failed: false,
-        })
+        };
+        if let Some(span) = &trace.span {
+            trace.describe(span);
+        }
+        Some(trace)
+    }
+
+    fn describe(&self, span: &Span) {
+        match &self.called {
+            Called::Http(method) => {
+                span.set_name(method.as_str());
+                span.set("http.request.method", method.as_str().into());
+            }
+            Called::Grpc(uri) => {
+                span.set_name(uri.path().trim_start_matches('/'));
+                span.set("rpc.system", "grpc".into());
+            }
+        }
+
+        let PickedInstance {
+            instance, endpoint, ..
+        } = &self.picked;
+        span.set("peer.service", instance.service.as_str().into());
+        span.set("catena.instance", Attribute::Text(&instance.id));
+        if !instance.version.is_empty() {
+            span.set("catena.version", Attribute::Text(&instance.version));
+        }
+        span.set("server.address", Attribute::Text(&endpoint.address()));
+        span.set("catena.attempt", Attribute::Integer(self.number as i64));
     }
 
     /// The headers that make this attempt the parent of the instance's span.
@@ -88,9 +112,22 @@ impl AttemptTrace {
         let series = (Kind::Call, instance.service.as_str(), &*instance.id);
         let latency = self.latency.unwrap_or_else(|| started.elapsed());
         (self.parent.tracer()).count(series, Some(latency), failure.is_some());
-        if let (Some(span), Some(reason)) = (&self.span, failure) {
-            span.fail(reason);
+
+        let kept = || {
+            let span = self
+                .parent
+                .kept_call(started.into_std(), Some(latency), failure.is_some());
+            span.inspect(|span| {
+                self.describe(span);
+                // In a sampled trace, the span of the whole call has this name.
+                span.set_name(&format!("call {}", instance.service));
+            })
+        };
+        if let Some(span) = self.span.clone().or_else(kept) {
+            span.set_first_byte(latency);
+            if let Some(reason) = failure {
+                span.fail(reason);
+            }
         }
-        drop(self.span);
     }
 }

@@ -19,7 +19,7 @@ use super::{
     service_table::ServiceTable,
 };
 use crate::{
-    Endpoint, Instance, Layout, Result, ServiceName,
+    Endpoint, Instance, Layout, Result, ServiceName, Ulid,
     layout::{
         self, Area, Prefixes, Unreadable,
         foreign::{self, Place},
@@ -274,6 +274,65 @@ impl Lister<'_> {
         }
         try_join_all(reads).await?;
         Ok(table.into_inner())
+    }
+
+    /// The instances of many services, with their overrides. The areas that services share are read once.
+    pub(crate) async fn instances_of(
+        &self,
+        services: &[ServiceName],
+    ) -> Result<Vec<Arc<Instance>>> {
+        let prefixes = Prefixes::read(self.kv, self.namespace).await?;
+        let kept = notices::read(self.kv, self.namespace, None).await?;
+        let mut shared = Vec::new();
+        for prefix in layout::shared_prefixes(self.namespace) {
+            let mut add = |kv: &KeyValueView| shared.push(kv.clone());
+            visit_area(self.kv, Area::Native, request::get_prefix(prefix), &mut add).await?;
+        }
+        shared.sort_by(|a, b| a.key.cmp(&b.key));
+
+        let mut instances = Vec::new();
+        for group in services.chunks(CONCURRENT_SERVICES_MAX) {
+            let reads = group.iter().map(|service| {
+                let mut table =
+                    ServiceTable::new(self.namespace, service.clone(), &prefixes, Duration::ZERO);
+                for instance in kept.iter().filter(|instance| instance.service == *service) {
+                    table.add_kept(instance.clone());
+                }
+                self.complete(table, &shared)
+            });
+            for found in try_join_all(reads.collect::<Vec<_>>()).await? {
+                instances.extend_from_slice(&found);
+            }
+        }
+        Ok(instances)
+    }
+
+    /// Fills a table from the sorted keys of the shared areas. The other areas cost a request each, so they are
+    /// read only if no instance of another framework takes calls yet.
+    async fn complete(
+        &self,
+        mut table: ServiceTable,
+        shared: &[KeyValueView],
+    ) -> Result<Arc<[Arc<Instance>]>> {
+        let (own, others): (Vec<_>, Vec<_>) = table
+            .ranges()
+            .into_iter()
+            .partition(|(area, _)| matches!(area, Area::Root | Area::Added(_)));
+        for (area, range) in others {
+            let from = &shared[shared.partition_point(|kv| kv.key < range.key)..];
+            for kv in from.iter().take_while(|kv| kv.key.starts_with(&range.key)) {
+                table.add(area, kv);
+            }
+        }
+
+        let is_foreign =
+            |instance: &Arc<Instance>| instance.epoch == Ulid::NIL && instance.is_callable();
+        if !table.instances().iter().any(is_foreign) {
+            for (area, range) in own {
+                visit_area(self.kv, area, range, &mut |kv| table.add(area, kv)).await?;
+            }
+        }
+        Ok(table.instances())
     }
 
     /// Whether all instances of `{name}.rpc` are the copies for go-zero of instances of `{name}`.

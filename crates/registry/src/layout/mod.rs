@@ -205,6 +205,19 @@ impl Area {
     }
 }
 
+/// The prefixes below which all services have their instances and overrides.
+pub(crate) fn shared_prefixes(namespace: &str) -> Vec<String> {
+    let areas = [Area::Native, Area::Kratos, Area::Plain].into_iter();
+    let prefixes = areas.filter_map(|area| area.services_prefix(namespace));
+    prefixes.chain([overrides_prefix(namespace)]).collect()
+}
+
+/// The prefix of all overrides in a namespace.
+#[doc(hidden)]
+pub fn overrides_prefix(namespace: &str) -> String {
+    format!("/registry-override/v1/{namespace}/")
+}
+
 /// The key of an instance's override.
 #[doc(hidden)]
 pub fn override_key(namespace: &str, service: &ServiceName, id: &str) -> String {

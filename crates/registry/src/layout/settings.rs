@@ -87,7 +87,7 @@ pub struct ServiceSettings {
 }
 
 pub(super) fn override_prefix(namespace: &str, service: &ServiceName) -> String {
-    format!("/registry-override/v1/{namespace}/{service}/")
+    format!("{}{service}/", super::overrides_prefix(namespace))
 }
 
 pub(super) fn service_key(namespace: &str, service: &ServiceName) -> String {

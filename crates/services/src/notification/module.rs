@@ -1,6 +1,6 @@
 //! The notification service as a part of the `catena` program.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use catena_api::{
     ledger::ledger_server::LedgerServer, notification::notifications_server::NotificationsServer,
@@ -150,6 +150,19 @@ impl Module for NotificationModule {
             Schedule::Every(webhooks::ADOPTION_INTERVAL),
             Box::new(adoption),
         );
+
+        if !url_hashes.is_empty() {
+            let overdue = webhooks::Overdue {
+                database: database.clone(),
+                count: Arc::default(),
+            };
+            app.report_problem(self.registered_name(), overdue.problem());
+            messaging.repeat(
+                "count undelivered webhooks",
+                Schedule::Every(webhooks::ADOPTION_INTERVAL),
+                Box::new(overdue),
+            );
+        }
 
         let retention = settings.get(&RETENTION);
         let expiry = Expiry {

@@ -1,13 +1,19 @@
 //! [`Receiver`]: delivers webhooks to one URL, signed as the Standard Webhooks specification says.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
-use catena_app::module::retry_after;
+use catena_app::{Problem, module::retry_after};
 use catena_data::{Database, FromRow, millis, murmur2, now_ms, row, values};
 use catena_middleware::{Error, Result, web_client::WebClient, webhook::WebhookKeys};
 use catena_queue::{Job, Progress};
 use catena_telemetry::{metrics::prometheus::IntCounterVec, trace::Tracer};
-use http::{Request, Response, StatusCode, Uri, header};
+use http::{Request, Response, Uri, header};
 
 use crate::chain::{CALLS_MAX, Calls, Finished, retry_due, send, web_url};
 
@@ -16,6 +22,9 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 /// How long a webhook that an instance with other settings has stored can wait for its URL.
 pub(super) const ADOPTION_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Longer than a restart of a receiver takes.
+const OVERDUE_AFTER: Duration = Duration::from_secs(30);
 
 /// Stands for a URL in the database, because the path of a webhook is often its password.
 pub(super) fn url_hash(url: &str) -> u32 {
@@ -39,6 +48,37 @@ impl Job for Adoption {
             let values = values![*hash, receiver];
             self.database.execute(&adopt, values).await?;
         }
+        Ok(Progress::Done)
+    }
+}
+
+/// Counts the webhooks that are still not delivered after [`OVERDUE_AFTER`].
+pub(super) struct Overdue {
+    pub(super) database: Database,
+    pub(super) count: Arc<AtomicU64>,
+}
+
+impl Overdue {
+    pub(super) fn problem(&self) -> Problem {
+        let count = self.count.clone();
+        Problem {
+            subject: "undelivered webhooks",
+            advice: "they are retried; the log has the receiver's answer, and --notification-webhooks its URL",
+            count: Box::new(move || count.load(Ordering::Relaxed)),
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Job for Overdue {
+    async fn run(&mut self) -> Result<Progress> {
+        let select = "SELECT COUNT(*) FROM order_webhooks WHERE created_ms < ?";
+        let rows = self
+            .database
+            .query(select, values![now_ms() - millis(OVERDUE_AFTER)])
+            .await?;
+        let count = rows.first().map_or(Ok(0), |row| row.integer(0))?;
+        self.count.store(count.unsigned_abs(), Ordering::Relaxed);
         Ok(Progress::Done)
     }
 }
@@ -136,14 +176,6 @@ impl Receiver {
     /// Pauses as a refusal asks. Returns the earliest time for the next attempt of its webhook, which
     /// also applies after a restart.
     fn pause_after(&mut self, refusal: &Response<()>) -> i64 {
-        if refusal.status() == StatusCode::GONE && self.paused_until_ms != i64::MAX {
-            self.paused_until_ms = i64::MAX;
-            tracing::error!(
-                host = self.url.host(),
-                "a receiver of webhooks has answered 410 Gone, and gets none until this service restarts; \
-                 correct or remove its URL in --notification-webhooks"
-            );
-        }
         let pause = retry_after(refusal.headers()).unwrap_or_default();
         let earliest = now_ms() + millis(pause.min(RETRY_AFTER_MAX));
         self.paused_until_ms = self.paused_until_ms.max(earliest);

@@ -42,10 +42,15 @@ impl<'a> Operation<'a> {
     }
 
     /// Ends the call. `failure` is the reason of an error that the caller has not caused.
-    pub fn finish(mut self, failure: Option<&str>) {
+    pub fn finish(self, failure: Option<&str>) {
+        self.finish_with(failure, None);
+    }
+
+    /// Like [`finish`](Self::finish), with the message of the other side.
+    pub fn finish_with(mut self, failure: Option<&str>, cause: Option<&str>) {
         self.has_failed = Some(failure.is_some());
         if let (Some(span), Some(reason)) = (&self.span, failure) {
-            span.fail(reason);
+            span.fail_with(reason, cause);
         }
     }
 }
@@ -55,8 +60,17 @@ impl Span {
     /// no instance, or has failed or stalled too often.
     #[cold]
     pub fn count_unsent_call(service: &str) {
-        if let Some(span) = Self::current() {
-            span.tracer().count((Kind::Call, service, ""), None, true);
+        let Some(span) = Self::current() else { return };
+        span.tracer().count((Kind::Call, service, ""), None, true);
+
+        let kept = || span.kept_call(Instant::now(), None, true);
+        if let Some(call) = span.child(SpanKind::Client).or_else(kept) {
+            call.set_name(&format!("no call to {service}"));
+            call.set("peer.service", service.into());
+            call.fail_with(
+                "NOT_SENT",
+                Some("no instance, or refused by a breaker or limit"),
+            );
         }
     }
 }

@@ -1,11 +1,14 @@
 //! [`Span`]: one operation of a trace.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering::Relaxed},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use catena_util::shorten;
+use catena_util::{secrets::attributes::without_secrets, shorten};
 use rand::RngExt;
 
 use super::{
@@ -20,6 +23,9 @@ use super::{
 const ATTRIBUTES_MAX: usize = 64;
 const EVENTS_MAX: usize = 32;
 pub(crate) const TEXT_BYTES_MAX: usize = 2048;
+
+/// A response counts as a stream if it lasts this much longer than its head.
+const STREAM_MIN: Duration = Duration::from_millis(100);
 
 /// The value of an attribute.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +73,8 @@ struct Inner {
     kind: SpanKind,
     /// `None` if the span is not recorded.
     record: Option<Box<Record>>,
+    /// Whether a call below this span was recorded, although the trace is not sampled.
+    has_kept_call: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -77,6 +85,12 @@ struct Record {
 }
 
 impl Span {
+    /// The attribute of a stream with the microseconds until its head.
+    pub const FIRST_BYTE: &str = "catena.first_byte_us";
+
+    /// The attribute that is `false` if a span was recorded only because it has failed or was slow.
+    pub const SAMPLED: &str = "catena.sampled";
+
     pub(super) fn new(
         tracer: Tracer,
         context: SpanContext,
@@ -90,6 +104,7 @@ impl Span {
             parent,
             kind,
             record: None,
+            has_kept_call: AtomicBool::new(false),
         };
         if is_recording {
             inner.start_record(Instant::now());
@@ -146,23 +161,80 @@ impl Span {
             return Some(self.clone());
         }
 
-        let sampler = &self.0.tracer.recorder()?.sampler;
-        let is_slow = latency.is_some_and(|latency| latency >= sampler.settings.slow);
-        if !((has_failed || is_slow) && sampler.keeps()) {
+        if !self.0.has_kept_call.load(Relaxed) && !self.keeps(latency, has_failed) {
             return None;
         }
+        let Inner {
+            context,
+            parent,
+            kind,
+            ..
+        } = &*self.0;
+        Some(self.record_late(context.clone(), *parent, *kind, started))
+    }
 
+    /// The span to describe at the end of a call for which [`child`](Self::child) has returned none, if the
+    /// call has failed or was slow. This span is then [kept](Self::kept) too.
+    pub fn kept_call(
+        &self,
+        started: Instant,
+        latency: Option<Duration>,
+        has_failed: bool,
+    ) -> Option<Self> {
+        if self.0.context.trace == 0 || !self.keeps(latency, has_failed) {
+            return None;
+        }
+        self.0.has_kept_call.store(true, Relaxed);
+        let context = SpanContext {
+            span: rand::rng().random_range(1..=u64::MAX),
+            ..self.0.context.clone()
+        };
+        Some(self.record_late(
+            context,
+            Some(self.0.context.span),
+            SpanKind::Client,
+            started,
+        ))
+    }
+
+    fn keeps(&self, latency: Option<Duration>, has_failed: bool) -> bool {
+        self.0.tracer.recorder().is_some_and(|recorder| {
+            let sampler = &recorder.sampler;
+            let is_slow = latency.is_some_and(|latency| latency >= sampler.settings.slow);
+            (has_failed || is_slow) && sampler.keeps()
+        })
+    }
+
+    fn record_late(
+        &self,
+        context: SpanContext,
+        parent: Option<u64>,
+        kind: SpanKind,
+        started: Instant,
+    ) -> Self {
         let mut inner = Inner {
             tracer: self.0.tracer.clone(),
-            context: self.0.context.clone(),
+            context,
+            parent,
+            kind,
             record: None,
-            ..*self.0
+            has_kept_call: AtomicBool::new(false),
         };
         inner.start_record(started);
 
         let span = Self(Arc::new(inner));
-        span.set("catena.sampled", Attribute::Boolean(false));
-        Some(span)
+        span.set(Self::SAMPLED, Attribute::Boolean(false));
+        span
+    }
+
+    /// Records the time until the head of the response, if the response has been a stream. Call it at the end.
+    pub fn set_first_byte(&self, latency: Duration) {
+        if Duration::from_nanos(self.0.elapsed()) >= latency + STREAM_MIN {
+            self.set(
+                Self::FIRST_BYTE,
+                Attribute::Integer(latency.as_micros() as i64),
+            );
+        }
     }
 
     /// Sets the name.
@@ -207,10 +279,20 @@ impl Span {
     /// Marks the operation as failed. `reason` is a code such as `DB_BUSY`: the text of an error can
     /// contain secrets.
     pub fn fail(&self, reason: &str) {
+        self.fail_with(reason, None);
+    }
+
+    /// Like [`fail`](Self::fail), with the text that the log has too, such as the message of a database. The
+    /// secrets that can be recognised are removed.
+    pub fn fail_with(&self, reason: &str, cause: Option<&str>) {
         self.set("error.type", reason.into());
         self.0.change(&mut |span| {
+            let message = match cause.map(without_secrets) {
+                Some(cause) => format!("{reason}: {}", shorten(&cause, TEXT_BYTES_MAX)),
+                None => reason.to_owned(),
+            };
             span.status = Some(otlp::Status {
-                message: reason.to_owned(),
+                message,
                 code: StatusCode::Error.into(),
             });
         });

@@ -70,7 +70,7 @@ async fn receivers_have_their_own_secrets_and_pauses(chain: &mut Chain) -> Resul
         (received.len() == urls.len() && received[&500].len() > 2).then_some(received)
     });
     let received = received.await?;
-    assert_eq!([received[&410].len(), received[&429].len()], [1, 1]);
+    assert!(received[&410].len() > 1 && received[&429].len() == 1);
 
     let python = Tool::new("python3".into()).env("PYTHONPATH", &packages);
     for (status, expected) in [(200, "True True False"), (500, "False False True")] {

@@ -6,7 +6,6 @@
 use std::{
     convert::Infallible,
     future::ready,
-    io::Read as _,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -21,7 +20,6 @@ use axum::{
 };
 use bytes::Bytes;
 use catena_middleware::{Error, Result, admit::body::body_error, protocol::Protocol, reasons};
-use flate2::read::MultiGzDecoder;
 use futures_util::FutureExt;
 use http::{HeaderMap, HeaderValue, header};
 use http_body_util::{BodyExt, Full};
@@ -32,6 +30,7 @@ use tonic::{codegen::Service, server::NamedService};
 
 use super::{
     Export,
+    compression::Compression,
     http::{Read, read_protobuf},
     otlp::{self, Signal},
     skywalking,
@@ -132,19 +131,19 @@ async fn export(
     signal: Option<Signal>,
     request: Request,
 ) -> Response {
-    let encoding = request.headers().get("grpc-encoding");
-    let result = match encoding.is_none_or(|it| it == "gzip" || it == "identity") {
-        true => accept_messages(&ingest, &closing, read, request.into_body()).await,
-        false => {
-            Err(Error::of(&reasons::UNIMPLEMENTED).with_message("the only compression is gzip"))
+    let result = match Compression::of(request.headers().get("grpc-encoding")) {
+        Some(compression) => {
+            accept_messages(&ingest, &closing, read, compression, request.into_body()).await
         }
+        None => Err(Error::of(&reasons::UNIMPLEMENTED)
+            .with_message("the compressions are gzip and deflate")),
     };
     let mut response = match result {
         Ok(rejected) => grpc_response(&signal.map(|it| it.answer(rejected)).unwrap_or_default()),
         Err(error) => Protocol::Grpc.error_response(error),
     };
 
-    let accepted = HeaderValue::from_static("gzip");
+    let accepted = HeaderValue::from_static("gzip,deflate");
     response
         .headers_mut()
         .insert("grpc-accept-encoding", accepted);
@@ -166,6 +165,7 @@ async fn accept_messages(
     ingest: &Arc<Ingest>,
     closing: &CancellationToken,
     read: Read,
+    compression: Compression,
     mut body: Body,
 ) -> Result<i64> {
     // The first `whole` bytes are whole messages.
@@ -201,7 +201,7 @@ async fn accept_messages(
             let log_service = log_service.clone();
             let decode = move |bytes: &[u8], export: &mut Export| {
                 export.log_service = log_service.lock().take();
-                let result = read_messages(bytes, read, export);
+                let result = read_messages(bytes, read, compression, export);
                 *log_service.lock() = export.log_service.take();
                 result
             };
@@ -225,20 +225,19 @@ fn first_message(bytes: &[u8]) -> Option<(bool, &[u8])> {
     ))
 }
 
-fn read_messages(mut bytes: &[u8], read: Read, export: &mut Export) -> Result<()> {
+fn read_messages(
+    mut bytes: &[u8],
+    read: Read,
+    compression: Compression,
+    export: &mut Export,
+) -> Result<()> {
     let mut room = REQUEST_BYTES_MAX;
     while let Some((is_compressed, message)) = first_message(bytes) {
         bytes = &bytes[HEAD_BYTES + message.len()..];
         let mut plain = Vec::new();
         if is_compressed {
-            let result = MultiGzDecoder::new(message)
-                .take(room as u64 + 1)
-                .read_to_end(&mut plain);
-            let length =
-                result.map_err(|error| invalid(format!("the message is not gzip: {error}")))?;
-            room = room
-                .checked_sub(length)
-                .ok_or_else(|| Error::of(&reasons::BODY_TOO_LARGE))?;
+            plain = compression.expand(message, room)?;
+            room -= plain.len();
         }
         read_protobuf(if is_compressed { &plain } else { message }, read, export)?;
     }

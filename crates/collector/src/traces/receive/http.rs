@@ -14,11 +14,15 @@ use serde_json::{Value, json};
 
 use super::{
     Export,
+    compression::Compression,
     node::Node,
     otlp::{self, Signal},
     skywalking, zipkin,
 };
-use crate::traces::{ids::invalid, ingest::Ingest};
+use crate::traces::{
+    ids::invalid,
+    ingest::{Ingest, REQUEST_BYTES_MAX},
+};
 
 const PROTOBUF: &str = "application/x-protobuf";
 const JSON: &str = "application/json";
@@ -68,19 +72,26 @@ async fn export(ingest: Arc<Ingest>, read: Read, answer: Answer, request: Reques
     let kind = kind.unwrap_or_default().trim().to_ascii_lowercase();
 
     // The middleware has undone gzip.
-    let is_plain =
-        text(header::CONTENT_ENCODING).is_none_or(|it| it.eq_ignore_ascii_case("identity"));
+    let compression = Compression::of(head.headers.get(header::CONTENT_ENCODING));
     let is_json = kind != PROTOBUF;
-    let decode = move |body: &[u8], export: &mut Export| match is_json {
-        true => read_json(body, read, answer, export),
-        false => read_protobuf(body, read, export),
+    let decode = move |body: &[u8], export: &mut Export| {
+        let deflated = compression.filter(|it| *it != Compression::None);
+        let expanded = deflated
+            .map(|it| it.expand(body, REQUEST_BYTES_MAX))
+            .transpose()?;
+        let body = expanded.as_deref().unwrap_or(body);
+        if is_json {
+            read_json(body, read, answer, export)
+        } else {
+            read_protobuf(body, read, export)
+        }
     };
 
-    let result = match is_plain && (kind == JSON || kind == PROTOBUF) {
+    let result = match compression.is_some() && (kind == JSON || kind == PROTOBUF) {
         true => ingest.accept_body(body, Box::new(decode)).await,
         false => Err(
             Error::of(&reasons::UNSUPPORTED_MEDIA_TYPE).with_message(format!(
-                "expected {PROTOBUF} or {JSON}, uncompressed or with gzip"
+                "expected {PROTOBUF} or {JSON}, uncompressed or with gzip or deflate"
             )),
         ),
     };

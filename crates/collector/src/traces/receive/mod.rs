@@ -3,6 +3,7 @@
 //! Each of them is converted to the spans of OTLP. One reader, [`node::Node`], reads protobuf and JSON.
 //! It takes an odd value as a missing one, so that the value loses at most its own span.
 
+mod compression;
 mod grpc;
 mod http;
 mod node;

@@ -98,15 +98,7 @@ impl Route {
 
     /// The registered services that get requests of this route.
     pub(in crate::routing) fn services(&self) -> Vec<ServiceName> {
-        match &self.settings.target {
-            Target::Services(services) => {
-                let used = services.iter().filter(|it| it.weight > 0);
-                used.map(|it| it.name.clone()).collect()
-            }
-            Target::Grpc(method) => Vec::from_iter(ServiceName::lenient(&method.service).ok()),
-            Target::Annotated(name) => vec![name.clone()],
-            Target::Url(_) | Target::Folder(_) | Target::Reply(_) => Vec::new(),
-        }
+        self.settings.target.called_services()
     }
 
     pub(in crate::routing) fn label(&self) -> Arc<str> {

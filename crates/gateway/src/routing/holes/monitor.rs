@@ -3,12 +3,12 @@
 //! Stored documents and files load with their holes. While one lasts, it counts as a failing setting, from
 //! which the collector raises an alert.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use catena_app::{
     App,
     auth::AccessRules,
-    module::{Context, record_setting},
+    module::{Context, Offer, record_setting},
 };
 use catena_client::request;
 use catena_config::ConfigCenter;
@@ -57,6 +57,7 @@ impl Monitor {
         app.report_failing_settings(NAME, Box::new(move || measured.lock().clone()));
 
         context.spawn(record_file_rules(app.clone(), inputs.clone()));
+        context.spawn(record_routed_services(app.clone(), tables.subscribe()));
         if app.has_auth_file() {
             context.spawn(follow_published_rules(app.clone(), center, published));
         }
@@ -121,6 +122,18 @@ async fn record_file_rules(app: App, mut inputs: Inputs) {
             None => continue,
         };
         record_setting(&*app.kv(), file_rules_key(app.namespace()), &text, &none).await;
+    }
+}
+
+/// Tells the health checks which services must be there, whatever their layout.
+async fn record_routed_services(app: App, mut tables: watch::Receiver<Arc<LiveFeatureSettings>>) {
+    while tables.changed().await.is_ok() {
+        let routes = tables.borrow_and_update().clone();
+        let routes = routes.routes.listed().into_iter();
+        let services = routes.flat_map(|route| route.target.called_services());
+        let names: BTreeSet<String> = services.map(|name| name.to_string()).collect();
+        let text = Vec::from_iter(names).join(",");
+        record_setting(&*app.kv(), Offer::routed_key(app.namespace()), &text, "").await;
     }
 }
 

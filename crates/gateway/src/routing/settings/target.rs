@@ -36,6 +36,19 @@ pub(in crate::routing) enum Target {
 }
 
 impl Target {
+    /// The registered services that get requests.
+    pub(in crate::routing) fn called_services(&self) -> Vec<ServiceName> {
+        match self {
+            Self::Services(services) => {
+                let used = services.iter().filter(|it| it.weight > 0);
+                used.map(|it| it.name.clone()).collect()
+            }
+            Self::Grpc(method) => Vec::from_iter(ServiceName::lenient(&method.service).ok()),
+            Self::Annotated(name) => vec![name.clone()],
+            Self::Url(_) | Self::Folder(_) | Self::Reply(_) => Vec::new(),
+        }
+    }
+
     /// Whether both have a service or a server in common.
     pub(in crate::routing) fn overlaps(&self, other: &Self) -> bool {
         if let (Self::Url(own), Self::Url(other)) = (self, other) {

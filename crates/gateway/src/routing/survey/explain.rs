@@ -100,11 +100,12 @@ pub fn describe_request(
     client: Option<IpAddr>,
 ) -> Result<Request<()>, String> {
     let target = target.trim();
-    let is_complete = ["/", "http://", "https://"]
-        .iter()
-        .any(|start| target.starts_with(start));
-    let target = if is_complete {
+    let first_part = target.split(['/', '?']).next().unwrap_or_default();
+    let target = if target.starts_with('/') || target.contains("://") && first_part.ends_with(':') {
         target.to_owned()
+    } else if first_part.contains(['.', ':']) || first_part == "localhost" {
+        // Browsers show a URL without its scheme.
+        format!("https://{target}")
     } else {
         format!("/{target}")
     };
