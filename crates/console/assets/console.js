@@ -111,13 +111,31 @@ async function refresh() {
   const main = page.getElementById("main");
   byId("offline").hidden = main !== null;
   if (!main) return;
+
+  // An error or the form for signing in must not replace what the user has typed.
+  const isInterrupted = !response?.ok && hasTypedText();
+  if (isInterrupted) page.getElementById("quorum")?.remove();
+  byId("kept-text").hidden = !isInterrupted;
+  updateChildren(byId("interruption"), isInterrupted ? main : document.createElement("div"));
+  if (isInterrupted) return;
+
   document.title = page.title;
   update(byId("main"), main);
   numberLines();
   openCause();
 }
 
-/** The editor of a document, if the page has one. */
+/** Whether a form for a change has input that is not saved. */
+function hasTypedText() {
+  return [...byId("main").querySelectorAll("form[action=preview]")].some((form) => edited.has(form));
+}
+
+/** A copy of a text that the server has translated. @param {string} id */
+function message(id) {
+  return /** @type {HTMLTemplateElement} */ (byId(id)).content.cloneNode(true);
+}
+
+/** The editor of a document or a key, if the page has one. */
 function findEditor() {
   const [text, gutter] = [document.querySelector(".lines textarea"), document.querySelector(".gutter")];
   return text instanceof HTMLTextAreaElement && gutter ? { text, gutter } : undefined;
@@ -181,10 +199,10 @@ async function request(path, fields) {
     const text = await response.text();
     const isHtml = response.headers.get("content-type")?.startsWith("text/html");
     content.append(...(isHtml ? parse(text).body.childNodes : [JSON.parse(text).message]));
-    return { ok: response.ok, content };
-  } catch (error) {
-    content.append(String(error));
-    return { ok: false, content };
+    return { ok: response.ok, status: response.status, content };
+  } catch {
+    content.append(message("no-answer"));
+    return { ok: false, status: 503, content };
   }
 }
 
@@ -231,7 +249,9 @@ async function submit(form, button) {
   // The property `action` of a form is its field with this name.
   const path = form.getAttribute("action") ?? "";
   const fields = Object.fromEntries(new FormData(form, button));
-  const { ok, content } = await request(path, fields);
+  const { ok, status, content } = await request(path, fields);
+  if (ok && path === "sign-in" && hasTypedText()) return refresh();
+  if (status === 401 && path === "preview") void refresh();
   if (path === "sign-out" || (ok && path === "sign-in")) return location.reload();
   if (content.querySelector("[data-response]")) return showResponse(content);
   if (form.querySelector(".lines") && showAtLine(content)) return;
@@ -244,7 +264,8 @@ async function apply(button) {
   if (!pending) return;
   const { form, fields } = pending;
   button.disabled = true;
-  const { ok, content } = await request("apply", { ...fields, seen: button.dataset.seen });
+  const { ok, status, content } = await request("apply", { ...fields, seen: button.dataset.seen });
+  if (status >= 500) content.append(message("maybe-applied"));
   if (!ok) return showInDialog(content);
   dialog.close();
   if (content.querySelector("[data-response]")) return showResponse(content);
@@ -325,6 +346,11 @@ document.addEventListener(
 );
 
 dialog.addEventListener("close", () => {
+  // A field in a table shows a real value, such as a share.
+  if (pending?.form.matches(".inline")) {
+    edited.delete(pending.form);
+    pending.form.reset();
+  }
   // A change can remove the button that has asked for it.
   const opener = pending?.opener;
   (opener instanceof HTMLElement && opener.isConnected ? opener : byId("main")).focus();
@@ -336,6 +362,13 @@ window.addEventListener("beforeunload", (event) => {
 
 document.addEventListener("keydown", (event) => {
   if (dialog.open) return event.key === "Tab" ? keepFocusInDialog(event) : undefined;
+  if (event.key === "Enter" && !event.isComposing && event.target instanceof HTMLInputElement) {
+    // A browser would choose the first button of the form, which can belong to another row.
+    const button = event.target.closest(".row")?.querySelector("button[name=action]");
+    if (!(button instanceof HTMLButtonElement)) return;
+    event.preventDefault();
+    return button.form?.requestSubmit(button);
+  }
   const isTyping = event.target instanceof Element && event.target.matches("input, textarea, select");
   if (event.key !== "/" || isTyping) return;
   event.preventDefault();

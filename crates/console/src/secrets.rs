@@ -60,13 +60,20 @@ pub(crate) fn restore(edited: &str, original: &str) -> Result<String> {
     for part in parts {
         let secret = part.split_once('›').and_then(|(number, rest)| {
             let index = number.trim().parse::<usize>().ok()?.checked_sub(1)?;
-            Some((&original[secrets.get(index)?.clone()], rest))
+            Some((secrets.get(index)?.clone(), rest))
         });
         let unknown = t(
             "a placeholder ‹hidden N› was changed",
             "占位符 ‹hidden N› 已被改动",
         );
-        let (secret, rest) = secret.ok_or_else(|| invalid(unknown))?;
+        let (range, rest) = secret.ok_or_else(|| invalid(unknown))?;
+        let secret = &original[range.clone()];
+        if secret.contains('\n') && last_indent(&text) != last_indent(&original[..range.start]) {
+            return Err(invalid(t(
+                "a hidden value with several lines must keep its indentation",
+                "多行的隐藏值必须保持原有的缩进",
+            )));
+        }
         restored.push(text.len()..text.len() + secret.len());
         text.extend([secret, rest]);
 
@@ -78,6 +85,45 @@ pub(crate) fn restore(edited: &str, original: &str) -> Result<String> {
         }
     }
     keeping_hidden(text, &restored)
+}
+
+fn last_indent(text: &str) -> usize {
+    let line = text.rsplit('\n').next().unwrap_or_default();
+    line.len() - line.trim_start().len()
+}
+
+/// Whether two texts have the same secrets in the same order.
+pub(crate) fn have_same_secrets(a: &str, b: &str) -> bool {
+    let of_a = find(a).into_iter().map(|secret| &a[secret]);
+    of_a.eq(find(b).into_iter().map(|secret| &b[secret]))
+}
+
+pub(crate) fn has_placeholders(text: &str) -> bool {
+    text.contains(MARK)
+}
+
+/// The line of an edited text that becomes `line` when it is [restored](restore). A secret can have many lines.
+pub(crate) fn line_with_placeholders(edited: &str, original: &str, line: usize) -> usize {
+    let secrets = find(original);
+    let further_lines = |part: &str| {
+        let number: usize = part.split_once('›')?.0.trim().parse().ok()?;
+        let secret = secrets.get(number.checked_sub(1)?)?;
+        Some(original[secret.clone()].matches('\n').count())
+    };
+
+    let mut last = 0;
+    let reaches_line = |text: &str| {
+        last += 1 + text
+            .split(MARK)
+            .skip(1)
+            .filter_map(further_lines)
+            .sum::<usize>();
+        last >= line
+    };
+    edited
+        .split('\n')
+        .position(reaches_line)
+        .map_or(line, |index| index + 1)
 }
 
 /// Replaces a part of a text. The new part can change how the rest is read, for example with a quote.
@@ -122,7 +168,13 @@ mod tests {
     use super::*;
 
     /// Each text has its secrets as `S3`. `keep` must stay visible.
-    const TEXTS: [&str; 27] = [
+    const TEXTS: [&str; 33] = [
+        "dsn: keep:S3@/shop",
+        "requirepass \"S3 S3\"\nkeep 1",
+        "requirepass S3 # keep",
+        "masterauth S3\nkeep 1",
+        "command: redis-server --requirepass S3 --keep 1",
+        r#"{"args": ["--requirepass", "S3", "keep"]}"#,
         "shop: {db-password: S3 S3, keep: 1}",
         r#"{"a": 1, "tokens": ["S3],", {"b": "S3"}], "keep": 1}"#,
         "url: postgres://keep:S3/S3@db/shop",
@@ -163,6 +215,15 @@ mod tests {
                 text.replace("keep", "other")
             );
         }
+    }
+
+    #[test]
+    fn line_below_a_long_secret_is_found_in_the_editor() {
+        let original = "a: 1\nb: |\n  -----BEGIN KEY-----\n  S3\n  -----END KEY-----\nc: 1";
+        let edited = with_placeholders(original);
+        let lines = [1, 3, 5, 6].map(|line| line_with_placeholders(&edited, original, line));
+        assert_eq!(lines, [1, 3, 3, 4]);
+        assert!(restore(&edited.replace("  ", " "), original).is_err());
     }
 
     #[test]

@@ -8,14 +8,13 @@ use catena_config::{
 use catena_middleware::Result;
 use maud::{Html, html};
 
-use super::{Plan, changed};
+use super::{Plan, edit::Edit};
 use crate::{
     console::Console,
     errors::{failure, invalid, not_found},
     language::t,
     pages::documents::{audience, name_of, warnings},
     params::Params,
-    secrets::restore,
     sources::{
         document::{Current, visible},
         store::document_error,
@@ -44,8 +43,33 @@ pub(super) async fn plan<'a>(
     let name = name_of(console, params).await?;
     let values = console.store.values(user)?;
     let current = part(Current::read(values, &name)).await?;
-    let change = step(values, &name, &current, action, params).await?;
-    plan_step(console, user, &current, change).await
+    if !matches!(action, "publish" | "canary") {
+        let change = step(values, &name, &current, action, params).await?;
+        return plan_step(console, user, &current, change).await;
+    }
+
+    check_editable(&current)?;
+    if params.bytes("content").len() > PUBLISHED_BYTES_MAX {
+        return Err(invalid(t(
+            "a document has at most 700 KiB",
+            "文档最大为 700 KiB",
+        )));
+    }
+    let before = current.text().into_owned();
+    let key = format!("/config/v1/{name}");
+    let edit = Edit::read(values, &key, (current.revision, &before), params, "content").await?;
+
+    let after = edit.text()?;
+    let step = if action == "canary" {
+        Step::Canary(params.text("rule"), gray_rule(after.clone(), params)?)
+    } else {
+        Step::Publish(Change {
+            content: after.clone().into(),
+            comment: params.text("comment"),
+            ..Change::default()
+        })
+    };
+    edit.explain(plan_step(console, user, &current, (before, after, step)).await)
 }
 
 /// The publication of a text that a form has generated.
@@ -85,7 +109,12 @@ async fn plan_step<'a>(
         None => ExpectedVersion::Absent,
     };
     let mut preview = html! {
-        @if let Step::Canary(rule, gray) = &step { p { code { (rule) } " → " (audience(&gray.matches)) } }
+        @if let Step::Canary(rule, gray) = &step {
+            @if current.rules.contains_key(rule) {
+                (notice(t("This replaces the canary with the same name. To keep both, choose another name.", "这将替换同名的灰度。如需同时保留，请换一个名称。")))
+            }
+            p { code { (rule) } " → " (audience(&gray.matches)) }
+        }
         @if let Step::Delete = step { (losses(current)) }
         (diff(&visible(&name, before.as_bytes()), &visible(&name, after.as_bytes())))
     };
@@ -142,7 +171,7 @@ fn losses(current: &Current) -> Html {
     }
 }
 
-/// The text before and after a change, and the change.
+/// The text before and after a change without an editor, and the change.
 async fn step(
     values: Values<'_>,
     name: &DocumentName,
@@ -176,36 +205,8 @@ async fn step(
         }
         "delete" => (before, String::new(), Step::Delete),
         "promote" => (before, canary()?, Step::Promote(rule)),
-        "abort" => (canary()?, before, Step::Abort(rule)),
-        "canary" => {
-            let gray = gray_rule(edited(current, params)?, params)?;
-            (before, gray.content.clone(), Step::Canary(rule, gray))
-        }
-        _ => {
-            let after = edited(current, params)?;
-            let change = Change {
-                content: after.clone().into(),
-                comment: params.text("comment"),
-                ..Change::default()
-            };
-            (before, after, Step::Publish(change))
-        }
+        _ => (canary()?, before, Step::Abort(rule)),
     })
-}
-
-fn edited(current: &Current, params: &Params) -> Result<String> {
-    if params.number::<i64>("base")? != current.revision {
-        return Err(changed());
-    }
-    check_editable(current)?;
-    let text = params.untrimmed("content");
-    if text.len() > PUBLISHED_BYTES_MAX {
-        return Err(invalid(t(
-            "a document has at most 700 KiB",
-            "文档最大为 700 KiB",
-        )));
-    }
-    typed_text(&text, &current.text())
 }
 
 pub(super) fn check_editable(current: &Current) -> Result<()> {
@@ -217,15 +218,6 @@ pub(super) fn check_editable(current: &Current) -> Result<()> {
         .is_editable()
         .then_some(())
         .ok_or_else(|| invalid(text))
-}
-
-/// The text of an editor, with the secrets and the line ends of the version that it has shown.
-pub(super) fn typed_text(text: &str, original: &str) -> Result<String> {
-    // Browsers send all line ends of a text area as line feeds.
-    match original.contains("\r\n") && !text.contains('\r') {
-        true => restore(&text.replace('\n', "\r\n"), original),
-        false => restore(text, original),
-    }
 }
 
 fn gray_rule(content: String, params: &Params) -> Result<GrayRule> {

@@ -4,6 +4,7 @@ use catena_client::{
     pb::TxnRequest,
     request::{self, Operation},
 };
+use catena_config::SHARED;
 use catena_middleware::{Error, Result};
 use catena_registry::{
     Endpoint, Instance, Override, Status, Ulid, WEIGHT_MAX,
@@ -19,7 +20,8 @@ use crate::{
     language::t,
     pages::services::state,
     params::Params,
-    sources::values::Values,
+    sources::{document::Current, routes::GATEWAY, splits::Split, values::Values},
+    timeouts::part,
     user::User,
     view::notice,
 };
@@ -80,7 +82,7 @@ pub(super) async fn plan<'a>(
     let others = instances
         .iter()
         .filter(|it| it.id != id && it.is_callable());
-    Ok(Plan {
+    let mut plan = Plan {
         object,
         preview: html! {
             (preview(instance, change, action, others.count()))
@@ -94,7 +96,38 @@ pub(super) async fn plan<'a>(
                 .then(|| result.into())
                 .ok_or_else(changed)
         }),
-    })
+    };
+    if change.stops_calls() && part(revives_share_of_zero(values, instance)).await? {
+        plan.warn(t(
+            "Afterwards, no instance with a share above 0 takes calls, so the instances with 0 % get them.",
+            "此后比例大于 0 的实例均不可调用，因此调用会发往比例为 0 的实例。",
+        ));
+    }
+    Ok(plan)
+}
+
+/// Whether a split would send its calls to a version without a share, once an instance takes none.
+async fn revives_share_of_zero(values: Values<'_>, leaving: &Instance) -> Result<bool> {
+    let service = leaving.service.as_str();
+    let documents = Current::read_all(values, &[SHARED, GATEWAY]).await?;
+    let splits = Split::all(&documents, service);
+    let mut instances = values.instances_in(service, &splits).await?;
+    if let Some(own) = instances.get_mut(service) {
+        *own = own
+            .iter()
+            .filter(|it| it.id != leaving.id)
+            .cloned()
+            .collect();
+    }
+
+    Ok(splits.iter().any(|split| {
+        let mut entries = split
+            .entries
+            .iter()
+            .filter(|entry| split.callable(entry, &instances) > 0)
+            .peekable();
+        entries.peek().is_some() && entries.all(|entry| entry.weight == Some(0))
+    }))
 }
 
 /// The key of an instance's override. The command can also have named the instance by its address.

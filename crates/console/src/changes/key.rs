@@ -8,7 +8,7 @@ use catena_middleware::{Error, Result};
 use maud::html;
 use tonic::Code;
 
-use super::{Plan, changed, document::typed_text};
+use super::{Plan, changed, edit::Edit};
 use crate::{
     console::Console,
     errors::{failure, not_found, unavailable},
@@ -33,16 +33,20 @@ pub(super) async fn plan<'a>(
     let (revision, lease) = stored
         .as_ref()
         .map_or((0, 0), |kv| (kv.mod_revision, kv.lease));
-    if params.number::<i64>("base")? != revision {
-        return Err(changed());
-    }
-
     let before = check_value(stored.as_ref().map_or(&[], |kv| &kv.value))?;
+    let edit = Edit::read(
+        store.values(user)?,
+        &key,
+        (revision, before),
+        params,
+        "value",
+    )
+    .await?;
     let (after, operation) = match deletes {
         true if revision == 0 => return Err(not_found(&key)),
         true => (String::new(), request::delete(key.clone()).op()),
         false => {
-            let after = typed_text(&params.untrimmed("value"), before)?;
+            let after = edit.text()?;
             let put = PutRequest {
                 ignore_lease: lease != 0,
                 ..request::put(key.clone(), after.clone())
@@ -66,7 +70,7 @@ pub(super) async fn plan<'a>(
         (diff(&hide(before), &hide(&after)))
     };
 
-    Ok(Plan {
+    edit.explain(Ok(Plan {
         object: key.clone(),
         preview,
         state: revision.to_string(),
@@ -74,7 +78,7 @@ pub(super) async fn plan<'a>(
             let written = write(console, &key, revision, operation).await?;
             Ok(format!("revision {}", written.ok_or_else(changed)?).into())
         }),
-    })
+    }))
 }
 
 /// Returns the store's new revision; `None` if the key does not have the expected one.

@@ -5,6 +5,7 @@
 //! in the field `seen`, so the console remembers nothing between the two requests.
 
 mod document;
+mod edit;
 mod handler;
 mod instance;
 mod key;

@@ -15,8 +15,8 @@ use crate::{
     timeouts::part,
     user::User,
     view::{
-        Page, Tone, action, badge, bytes, field, hidden, millis, percent, problem, rate, seconds,
-        table, time, time_range, try_card,
+        Page, Tone, action, badge, bytes, field, hidden, millis, omitted, percent, problem, rate,
+        seconds, table, time, time_range, try_card,
     },
 };
 
@@ -41,18 +41,23 @@ const MARGIN_MS: i64 = 30 * 60_000;
 
 pub(super) async fn page(console: &Console, user: &User) -> Result<Page> {
     let collector = &console.collector;
-    let (incidents, objectives, silences) = tokio::join!(
+    let (mut incidents, objectives, silences) = tokio::join!(
         part(collector.incidents()),
         part(collector.objectives()),
         part(collector.silences())
     );
 
+    if let Ok(all) = &mut incidents {
+        all.sort_by_key(|incident| !is_firing(incident));
+    }
+
     let content = html! {
         div {
             @match &incidents {
                 Ok(all) => {
-                    @if all.iter().all(|it| it.resolved_ms.is_some()) { p.done { (t("No incident is open.", "没有未解决的事件。")) } }
+                    @if !all.iter().any(is_firing) { p.done { (t("No incident is open.", "没有未解决的事件。")) } }
                     @for one in all.iter().take(INCIDENTS_MAX) { (incident(one, user)) }
+                    (omitted(all.len(), INCIDENTS_MAX))
                 }
                 Err(error) => (problem(error)),
             }
@@ -63,6 +68,14 @@ pub(super) async fn page(console: &Console, user: &User) -> Result<Page> {
         }
     };
     Ok(Page::new(t("Alerts", "告警"), content))
+}
+
+/// An incident stays open for a while after its last alert has ended, so that a relapse joins it.
+pub(super) fn is_firing(incident: &Incident) -> bool {
+    incident
+        .alerts
+        .iter()
+        .any(|alert| alert.resolved_ms.is_none())
 }
 
 /// One line for an open incident: its most serious alert, and its likely cause.
@@ -77,6 +90,7 @@ pub(super) fn banner(incident: &Incident) -> Html {
 
     html! {
         p.problem {
+            @if incident.is_silenced() { (badge(Tone::Plain, t("silenced", "已静默"))) " " }
             a href=(details) { (worst.map_or_else(|| subject(Some(incident.id), None), |alert| headline(alert))) }
             @if firing.len() > 1 { (t(" · further alerts: ", " · 更多告警：")) (firing.len() - 1) }
             @if let Some(cause) = incident.causes.first() {
@@ -104,21 +118,37 @@ fn incident(incident: &Incident, user: &User) -> Html {
             div.row {
                 h2 { (subject(Some(incident.id), None)) }
                 @if incident.resolved_ms.is_some() { (badge(Tone::Good, t("resolved", "已恢复"))) }
+                @else if !is_firing(incident) { (badge(Tone::Good, t("all alerts have ended", "告警均已结束"))) }
                 @else if incident.is_silenced() { (badge(Tone::Plain, t("silenced", "已静默"))) }
                 @else { (badge(Tone::Bad, t("open", "未解决"))) }
                 span.muted { (time(incident.opened_ms)) @if let Some(end) = incident.resolved_ms { " – " (time(end)) } }
             }
             div.columns {
                 div {
-                    @for alert in &incident.alerts {
-                        p.row { (sparkline(&alert.series)) span.grow { (severity(alert.severity())) " " strong { (headline(alert)) } (chart_link(alert)) (traces_link(alert)) br; span.muted { (signal(alert, user)) } } }
-                    }
-                    @if incident.resolved_ms.is_none() { (silence_form(user, Some(incident.id))) }
+                    @for alert in &incident.alerts { (alert_row(alert, user)) }
+                    @if is_firing(incident) { (silence_form(user, Some(incident.id))) }
                 }
                 div {
                     h3 { (t("Likely causes", "可能的原因")) }
                     ol { @for one in &incident.causes { (cause(one)) } }
                 }
+            }
+        }
+    }
+}
+
+fn alert_row(alert: &Alert, user: &User) -> Html {
+    html! {
+        p.row.ended[alert.resolved_ms.is_some()] {
+            (sparkline(&alert.series))
+            span.grow {
+                @match alert.resolved_ms {
+                    Some(end) => span.badge.good { (t("ended ", "结束于 ")) (time(end)) },
+                    None => (severity(alert.severity())),
+                }
+                " " strong { (headline(alert)) } (chart_link(alert)) (traces_link(alert))
+                br;
+                span.muted { @if alert.resolved_ms.is_some() { (t("Then: ", "当时：")) } (signal(alert, user)) }
             }
         }
     }
@@ -322,23 +352,39 @@ fn objectives_table(objectives: &[ObjectiveStatus]) -> Html {
                     ((objective.target * 1e6).round() / 1e4) " % "
                     @if let Some(limit) = objective.latency_ms { "≤ " (millis(limit)) } @else { (t("succeed", "成功")) }
                 }
-                @for burn in [objective.burn_rate_short, objective.burn_rate_long] { td.number.failed[burn > 1.0] { (format!("{burn:.1}")) } }
+                @for burn in [objective.burn_rate_short, objective.burn_rate_long] {
+                    @if burn > 1.0 { td.number.failed { a href=(traces_of(objective)) { (format!("{burn:.1}")) } } }
+                    @else { td.number { (format!("{burn:.1}")) } }
+                }
             }
         }
     };
 
-    table(
+    let titles = [
+        t("Service", "服务"),
+        t("Objective", "目标"),
+        t("#Burn rate, 5 min", "#消耗速率（5 分钟）"),
+        t("#1 h", "#1 小时"),
+    ];
+    html! { (table(&titles, &rows)) (omitted(sorted.len(), OBJECTIVES_MAX)) }
+}
+
+/// The link to the traces that miss an objective.
+fn traces_of(objective: &ObjectiveStatus) -> String {
+    let missing = match objective.latency_ms {
+        Some(limit) => ("min", format!("{limit}ms")),
+        None => ("status", "error".to_owned()),
+    };
+    link(
+        "traces",
         &[
-            t("Service", "服务"),
-            t("Objective", "目标"),
-            t("#Burn rate, 5 min", "#消耗速率（5 分钟）"),
-            t("#1 h", "#1 小时"),
+            ("service", objective.service.as_bytes()),
+            (missing.0, missing.1.as_bytes()),
         ],
-        &rows,
     )
 }
 
-fn silences_table(silences: &[Silence], user: &User) -> Html {
+pub(super) fn silences_table(silences: &[Silence], user: &User) -> Html {
     let rows = html! {
         @for silence in silences {
             tr id={ "silence " (silence.id) } {

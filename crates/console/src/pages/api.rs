@@ -52,7 +52,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
 
     let operation = &document["paths"][path][method.to_lowercase()];
     let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
-    let body = (!schema.is_null()).then(|| format!("{:#}", example(document, schema, "", 0)));
+    let body = (!schema.is_null()).then(|| example_body(document, schema, path));
     let content = html! {
         div.api {
             nav.card aria-label=(t("Routes", "路由")) {
@@ -79,7 +79,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
                     }
                     div.row {
                         (select(t("Method", "方法"), "method", method, &METHODS.map(|method| (method, method))))
-                        (field(t("Path", "路径"), "path", path, "/ping"))
+                        (field(t("Path", "路径"), "path", &example_path(path), "/ping"))
                         button.primary name="action" value="request" { (t("Send", "发送")) }
                     }
                     label { (t("Headers", "请求头")) textarea name="headers" rows="2" spellcheck="false" {
@@ -152,6 +152,40 @@ fn headers(operation: &Value) -> String {
         .collect()
 }
 
+/// A path with a value for each `{name}`.
+fn example_path(pattern: &str) -> String {
+    let parts = pattern.split('/').map(|part| {
+        match part
+            .strip_prefix('{')
+            .and_then(|rest| rest.strip_suffix('}'))
+        {
+            Some("id") => "1",
+            Some(name) if name.starts_with('*') => "",
+            Some(name) => example_text(name),
+            None => part,
+        }
+    });
+    parts.collect::<Vec<_>>().join("/")
+}
+
+/// A body without the fields that the path sets.
+fn example_body(document: &Value, schema: &Value, path: &str) -> String {
+    let mut body = example(document, schema, "", 0);
+    if let Some(fields) = body.as_object_mut() {
+        fields.retain(|name, _| !path.contains(&format!("{{{name}}}")));
+    }
+    format!("{body:#}")
+}
+
+/// A text for a field, such as the product that `catena up` and `catena dev` sell.
+fn example_text(name: &str) -> &str {
+    match name {
+        "sku" => "tea",
+        "user" => "alice",
+        other => other,
+    }
+}
+
 /// A value for a schema. `name` is that of its field.
 fn example(document: &Value, schema: &Value, name: &str, depth: usize) -> Value {
     let inner = |schema, name| example(document, schema, name, depth + 1);
@@ -180,10 +214,9 @@ fn example(document: &Value, schema: &Value, name: &str, depth: usize) -> Value 
             (Some("array"), _) => json!([inner(&schema["items"], name)]),
             (Some("boolean"), _) => json!(false),
             (Some("integer" | "number"), _) | (_, Some("int64" | "uint64")) => json!(1),
-            (_, Some("email")) => json!("alice@example.com"),
-            // The product that `catena up` and `catena dev` sell.
-            (Some("string"), _) if name == "sku" => json!("tea"),
-            (Some("string"), _) => json!(name),
+            // No two users can have the same address.
+            (_, Some("email")) => json!(format!("alice{}@example.com", rand::random::<u16>())),
+            (Some("string"), _) => json!(example_text(name)),
             _ => json!({}),
         }
     }

@@ -11,7 +11,7 @@ use crate::{
     language::t,
     params::Params,
     user::User,
-    view::{Page, Tone, badge, field, notice, select, table, time},
+    view::{Page, Tone, badge, field, notice, select, table, time, time_range},
 };
 
 const PAGE_RECORDS: usize = 100;
@@ -35,7 +35,8 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
         action: params.text("what").to_lowercase(),
         result: params.text("result"),
         since: time("since")?,
-        until: time("until")?,
+        // The list shows whole seconds, so such a time includes the records that show it.
+        until: time("until")?.replace(".000000Z", ".999999Z"),
         limit: PAGE_RECORDS,
     };
 
@@ -71,8 +72,7 @@ fn form(query: &Query, params: &Params) -> Html {
             // A field with the name `action` would hide the form's own property from scripts.
             (field(t("Action", "操作"), "what", &query.action, "delete"))
             (select(t("Result", "结果"), "result", &query.result, &results))
-            (field(t("Since", "起始"), "since", &params.text("since"), "2h"))
-            (field(t("Until", "截止"), "until", &params.text("until"), "2026-01-31"))
+            (time_range::fields(&params.text("since"), &params.text("until")))
             button { (t("Search", "搜索")) }
         }
     }

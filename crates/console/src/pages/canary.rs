@@ -22,8 +22,8 @@ use crate::{
     timeouts::part,
     user::User,
     view::{
-        action, action_title, field, figure_cells, figure_titles, hidden, is_empty, notice,
-        percent, problem, table,
+        action, action_title, failures, field, figure_cells, figure_titles, hidden, is_empty,
+        notice, percent, problem, table,
     },
 };
 
@@ -134,7 +134,7 @@ impl Card<'_> {
             @for (version, members) in &versions {
                 tr id={ "version " (version) } {
                     td { a href=(charts(self.service, version)) { @if version.is_empty() { (t("no version", "无版本")) } @else { (version) } } }
-                    (self.cells(members))
+                    (self.cells(members, &failures(self.service, ("version", version))))
                 }
             }
         };
@@ -217,14 +217,14 @@ impl Card<'_> {
                         }
                     } @else { (share.map_or("?".to_owned(), percent)) }
                 }
-                (self.cells(&members))
+                (self.cells(&members, &failures(&entry.service, ("version", version.unwrap_or_default()))))
                 td { @if may_change && share > Some(0.0) { (action(self.user, &["take-back"], &fields)) } }
             }
         }
     }
 
     /// The number of some instances, and their figures.
-    fn cells(&self, members: &[&Instance]) -> Html {
+    fn cells(&self, members: &[&Instance], failures: &str) -> Html {
         let nodes = self.topology.map_or(&[][..], |it| &it.nodes);
         let summaries = members.iter().filter_map(|instance| {
             let node = nodes.iter().find(|it| it.name == instance.service.as_str());
@@ -233,7 +233,7 @@ impl Card<'_> {
         let callable = members.iter().filter(|it| it.is_callable()).count();
         html! {
             td.number { (callable) " / " (members.len()) }
-            (figure_cells(summaries.reduce(combine).as_ref()))
+            (figure_cells(summaries.reduce(combine).as_ref(), failures))
         }
     }
 }

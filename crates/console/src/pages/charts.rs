@@ -25,8 +25,8 @@ use crate::{
     view::{
         Page, card,
         chart::{Column, Line, Mark, Plot},
-        figure_cells, figure_titles, hidden, millis, notice, percent, problem, rate, select,
-        shorten, table, time, time_range,
+        failures, figure_cells, figure_titles, hidden, millis, notice, percent, problem, rate,
+        select, shorten, table, time, time_range,
     },
 };
 
@@ -388,7 +388,7 @@ impl View<'_> {
             @for (version, summary) in &self.chart.versions {
                 tr {
                     td { @if version.is_empty() { span.muted { (t("without a version", "无版本")) } } @else { a href=(params.link_with("version", version)) { (version) } } }
-                    (figure_cells(Some(summary)))
+                    (figure_cells(Some(summary), &failures(&params.text("service"), ("version", version))))
                 }
             }
         };

@@ -18,7 +18,7 @@ use crate::{
     language::t,
     namespace,
     params::{Params, link, link_to},
-    secrets::{hide, with_placeholders},
+    secrets::hide,
     sources::{
         document::{Current, visible},
         outline::Outline,
@@ -28,8 +28,8 @@ use crate::{
     timeouts::part,
     user::User,
     view::{
-        Page, Paging, Tone, action, badge, bytes, card, diff, field, hidden, notice, table, time,
-        try_card, values_notice,
+        Page, Paging, Tone, action, badge, bytes, card, diff, editor_text, field, hidden, notice,
+        table, time, try_card, values_notice,
     },
 };
 
@@ -138,7 +138,11 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
 
     let content = html! {
         (tabs("documents"))
-        section.card { (table(&titles, &rows)) (paging.links) }
+        section.card {
+            (table(&titles, &rows))
+            (paging.links)
+            @if keys.len() as i64 >= LISTED_MAX { (notice(t("Further documents are not listed. Search for their application.", "更多文档未列出，请按应用名搜索。"))) }
+        }
         @if user.may_change {
             form.card.row action="document" {
                 (field(t("Application", "应用"), "app", &app, "gateway"))
@@ -265,12 +269,7 @@ fn editor(name: &DocumentName, current: &Current, user: &User) -> Html {
         @if user.may_change && current.is_editable() {
             form.stack #editor method="post" action="preview" {
                 (hidden(&[("app", name.app().app()), ("name", name.doc()), ("base", &current.revision.to_string())]))
-                div.lines {
-                    div.gutter data-source aria-hidden="true" {}
-                    // Browsers drop a line feed after the start tag.
-                    textarea name="content" rows="16" wrap="off" spellcheck="false" aria-label=(t("Content", "内容")) { "\n" (with_placeholders(&current.text())) }
-                }
-                div #line-error data-source role="alert" {}
+                (editor_text(t("Content", "内容"), "content", 16, &current.text()))
                 div.row {
                     (field(t("Comment", "说明"), "comment", "", ""))
                     button.primary name="action" value="publish" { (t("Publish", "发布")) }
@@ -278,7 +277,7 @@ fn editor(name: &DocumentName, current: &Current, user: &User) -> Html {
                 details {
                     summary { (t("Give it to some instances first", "先发布给部分实例")) }
                     div.row {
-                        (field(t("Name of the canary", "灰度名称"), "rule", "canary", ""))
+                        (field(t("Name of the canary", "灰度名称"), "rule", &free_rule_name(current), ""))
                         (field(t("Percent", "比例"), "percent", "", "10"))
                         (field(t("Labels", "标签"), "labels", "", "zone=a"))
                         (field(t("Instances", "实例"), "ids", "", "id-1,id-2"))
@@ -295,6 +294,14 @@ fn editor(name: &DocumentName, current: &Current, user: &User) -> Html {
         }
     };
     card(&title(current.version()), &content)
+}
+
+fn free_rule_name(current: &Current) -> String {
+    let numbered = (2..).map(|number: u32| format!("canary-{number}"));
+    let mut names = std::iter::once("canary".to_owned()).chain(numbered);
+    names
+        .find(|name| !current.rules.contains_key(name))
+        .unwrap_or_default()
 }
 
 fn versions(name: &DocumentName, history: &[HistoryEntry], parts: &Parts, user: &User) -> Html {

@@ -9,7 +9,7 @@ use crate::{
     errors::not_found,
     language::t,
     params::{Params, link_to},
-    secrets::{closed_prefix, hide_value, with_placeholders},
+    secrets::{closed_prefix, hide_value},
     sources::{
         keys::{Entry, Key, Listing},
         protected::{check_key, check_value},
@@ -17,7 +17,8 @@ use crate::{
     timeouts::part,
     user::User,
     view::{
-        Page, action_title, bytes, card, diff, field, hidden, notice, shorten, table, values_notice,
+        Page, action_title, bytes, card, diff, editor_text, field, hidden, notice, omitted,
+        shorten, table, values_notice,
     },
 };
 
@@ -137,7 +138,7 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
         let editor = editor.ok_or_else(|| not_found(&text(key)))?;
         let editor =
             editor.map_err(|error| not_found(&format!("{}; {}", text(key), error.message())))?;
-        let content = html! { (path(key)) (audit_link) (card(t("New key", "新建键"), &editor)) };
+        let content = html! { (path(key)) (audit_link) section.card #value { h2 { (t("New key", "新建键")) } (editor) } };
         return Ok(Page::new(&text(key), content));
     };
 
@@ -160,12 +161,13 @@ pub(super) async fn one(console: &Console, user: &User, params: &Params) -> Resu
                 }
             }
         }
+        @if let Some(oldest) = versions.last() { (omitted(usize::try_from(oldest.version).unwrap_or(0), 1)) }
     };
 
     let content = html! {
         (path(key))
         (audit_link)
-        section.card {
+        section.card #value {
             @if let Some(Ok(editor)) = &editor { (editor) }
             @else if let Some(values) = &values { pre tabindex="0" { (values[0]) } }
             @else { (values_notice()) }
@@ -194,8 +196,7 @@ fn editor(key: &[u8], current: Option<&Key>) -> Result<Html> {
     Ok(html! {
         form.stack #editor method="post" action="preview" {
             (hidden(&[("key", key), ("base", &base)]))
-            // Browsers drop a line feed after the start tag.
-            textarea name="value" rows="8" spellcheck="false" aria-label=(t("Value", "值")) { "\n" (with_placeholders(value)) }
+            (editor_text(t("Value", "值"), "value", 8, value))
             div.row {
                 button.primary name="action" value="put-key" { (action_title("put-key")) }
                 @if current.is_some() { button name="action" value="delete-key" { (action_title("delete-key")) } }

@@ -15,13 +15,13 @@ use crate::{
     change_log,
     console::Console,
     language::t,
-    params::Params,
+    params::{Params, link_to},
     sources::store::Cluster,
     timeouts::{PART_TIMEOUT, part},
     user::User,
     view::{
-        Page, Paging, Tone, badge, bytes, card, figure_cells, figure_titles, graph, is_failing,
-        notice, percent, problem, shorten, table, try_card,
+        Page, Paging, Tone, badge, bytes, card, failures, figure_cells, figure_titles, graph,
+        is_failing, notice, percent, problem, shorten, table, try_card,
     },
 };
 
@@ -35,7 +35,7 @@ const LAST_CHANGES: usize = 5;
 pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let minutes: u32 = params.optional("minutes")?.unwrap_or(1).max(1);
     let store = ready(console.store.health.borrow().checks(catena_util::now_ms()));
-    let (mut checks, closed, topology, cluster, mut incidents, changes, regions) = tokio::join!(
+    let (mut checks, closed, topology, cluster, mut incidents, silences, changes, regions) = tokio::join!(
         Box::pin(health::list(
             &console.app,
             &console.collector,
@@ -47,13 +47,14 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
         part(console.collector.topology(PERIOD * minutes)),
         part(console.store.cluster()),
         part(console.collector.incidents()),
+        part(console.collector.silences()),
         change_log::read(console, user, LAST_CHANGES),
         regions::overview(console, user),
     );
 
     checks.extend(closed);
     if let Ok(incidents) = &mut incidents {
-        incidents.retain(|incident| incident.resolved_ms.is_none());
+        incidents.retain(alerts::is_firing);
     }
 
     let edge_count = topology.as_ref().map_or(0, |it| it.edges.len());
@@ -70,6 +71,11 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
             @for incident in open.iter().take(ALERTS_SHOWN) { (alerts::banner(incident)) }
             @if open.len() > ALERTS_SHOWN {
                 p { a href="alerts" { (t("Further incidents: ", "更多事件：")) (open.len() - ALERTS_SHOWN) } }
+            }
+        }
+        div #silences {
+            @if let Some(silences) = silences.as_ref().ok().filter(|all| !all.is_empty()) {
+                (card(t("Silences", "静默"), &alerts::silences_table(silences, user)))
             }
         }
         div #health { (health_card(&checks, user)) }
@@ -148,7 +154,12 @@ fn checks_table(checks: &[Check], user: &User) -> Html {
                         State::Failure => (badge(Tone::Bad, t("failure", "故障"))),
                     }
                 }
-                td { (check.name) " " (check.subject) }
+                td {
+                    (check.name) " "
+                    @if check.name == "service" && !check.subject.is_empty() && !check.subject.contains([' ', ':']) {
+                        a href=(link_to("service", "name", &check.subject)) { (check.subject) }
+                    } @else { (check.subject) }
+                }
                 td {
                     @if check.state == State::Ok { (check.detail) } @else { (alerts::check_text(check.name, &check.detail, user)) }
                     div.muted { (alerts::check_text(check.name, &check.advice, user)) }
@@ -187,7 +198,8 @@ fn totals(
             None => percent(0.0),
         },
     );
-    let has_failing_service = worst.is_some_and(|node| is_failing(&node.summary));
+    let failing = worst.filter(|node| is_failing(&node.summary));
+    let failing = failing.map(|node| failures(&node.name, ("", "")));
 
     let leader =
         cluster.and_then(|(status, members)| members.iter().find(|it| it.id == status.leader));
@@ -200,23 +212,32 @@ fn totals(
     let incidents = open.unwrap_or_default();
     let fires = |kind| {
         let mut alerts = incidents.iter().flat_map(|it| &it.alerts);
-        alerts.any(|alert| alert.kind == kind && alert.resolved_ms.is_none())
+        alerts
+            .any(|alert| alert.kind == kind && alert.resolved_ms.is_none())
+            .then_some("alerts")
     };
 
     html! {
         dl.totals {
-            (total(t("Open incidents", "未解决的事件"), open.map(|it| it.len().to_string()), !incidents.is_empty()))
-            (total(t("Services with traffic", "有流量的服务"), services.map(|it| it.len().to_string()), false))
-            (total(t("Highest error rate", "最高错误率"), errors, has_failing_service))
-            (total(t("Members", "存储成员"), members, !down.is_empty()))
+            (total(t("Open incidents", "未解决的事件"), open.map(|it| it.len().to_string()), (!incidents.is_empty()).then_some("alerts")))
+            (total(t("Services with traffic", "有流量的服务"), services.map(|it| it.len().to_string()), None))
+            (total(t("Highest error rate", "最高错误率"), errors, failing.as_deref()))
+            (total(t("Members", "存储成员"), members, (!down.is_empty()).then_some("#health")))
             (total(t("Leader", "主节点"), leader.map(|it| it.name.clone()), fires(AlertKind::Quorum)))
             (total(t("Size of the store", "存储大小"), cluster.map(|it| bytes(it.0.db_size as f64)), fires(AlertKind::StoreQuota)))
         }
     }
 }
 
-fn total(title: &str, value: Option<String>, is_failing: bool) -> Html {
-    html! { div.failed[is_failing] { dt { (title) } dd { (value.as_deref().unwrap_or("–")) } } }
+/// A figure is red if it has a link to its `failures`.
+fn total(title: &str, value: Option<String>, failures: Option<&str>) -> Html {
+    let value = value.as_deref().unwrap_or("–");
+    html! {
+        div.failed[failures.is_some()] {
+            dt { (title) }
+            dd { @if let Some(link) = failures { a href=(link) { (value) } } @else { (value) } }
+        }
+    }
 }
 
 fn edges(topology: &Topology, paging: &Paging) -> Html {
@@ -225,7 +246,7 @@ fn edges(topology: &Topology, paging: &Paging) -> Html {
             tr data-edge={ (edge.from) " " (edge.to) } {
                 td { (edge.from) }
                 td { (edge.to) @if edge.is_async { " " (badge(Tone::Plain, t("message", "消息"))) } }
-                (figure_cells(Some(&edge.summary)))
+                (figure_cells(Some(&edge.summary), &failures(&edge.to, ("", ""))))
             }
         }
     };

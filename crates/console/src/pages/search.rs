@@ -14,10 +14,10 @@ use crate::{
     sources::keys::Entry,
     timeouts::part,
     user::User,
-    view::{Page, card, try_card},
+    view::{Page, card, omitted, try_card},
 };
 
-const SERVICES_MAX: usize = 100;
+const LINKS_MAX: usize = 100;
 
 pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Result<Page> {
     let text = params.text("q");
@@ -46,9 +46,7 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
         .iter()
         .flatten()
         .filter(|name| name.to_lowercase().contains(&lower));
-    let services = services
-        .take(SERVICES_MAX)
-        .map(|name| (link_to("service", "name", name), name.clone()));
+    let services = services.map(|name| (link_to("service", "name", name), name.clone()));
 
     let prefix = console.store.prefix("config");
     let documents = keys.iter().flat_map(|it| &it.entries).filter_map(|entry| {
@@ -66,8 +64,15 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
             hide(&trace.rows.first()?.name),
         ))
     });
+    let requests = text.starts_with('/').then(|| {
+        let title = t("Requests with this path", "包含此路径的请求");
+        (link_to("traces", "name", &text), title.to_owned())
+    });
     let groups = [
-        (t("Traces", "链路"), Vec::from_iter(trace)),
+        (
+            t("Traces", "链路"),
+            trace.chain(requests).collect::<Vec<_>>(),
+        ),
         (t("Services", "服务"), services.collect()),
         (t("Documents", "配置文档"), documents.collect()),
     ];
@@ -75,7 +80,10 @@ pub(super) async fn page(console: &Console, user: &User, params: &Params) -> Res
     let content = html! {
         @for card in cards.iter().flatten().flatten() { (card) }
         @for (title, links) in groups.iter().filter(|(_, links)| !links.is_empty()) {
-            (card(title, &html! { ul { @for (link, text) in links { li { a href=(link) { (text) } } } } }))
+            (card(title, &html! {
+                ul { @for (link, text) in links.iter().take(LINKS_MAX) { li { a href=(link) { (text) } } } }
+                (omitted(links.len(), LINKS_MAX))
+            }))
         }
         (try_card(t("Keys and values", "键和值"), &keys, |keys| keys::entries(keys, user, params)))
     };

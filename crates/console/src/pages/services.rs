@@ -22,8 +22,8 @@ use crate::{
     timeouts::{PART_TIMEOUT, part},
     user::User,
     view::{
-        Page, Paging, Tone, action, badge, card, figure_cells, figure_titles, hidden, problem,
-        table, time, try_card,
+        Page, Paging, Tone, action, badge, card, failures, figure_cells, figure_titles, hidden,
+        omitted, problem, table, time, try_card,
     },
 };
 
@@ -80,7 +80,7 @@ pub(super) async fn list(console: &Console, user: &User, params: &Params) -> Res
             tr id={ "service " (name) } {
                 td { a href=(link_to("service", "name", name)) { (name) } }
                 td { (health(instances.as_deref().unwrap_or_default(), node, lost.contains(name))) }
-                (figure_cells(node.map(|node| &node.summary)))
+                (figure_cells(node.map(|node| &node.summary), &failures(name, ("", ""))))
             }
         }
     };
@@ -109,7 +109,7 @@ fn unreadable_keys(keys: &[UnreadableKey]) -> Html {
     };
     card(
         t("Registrations that cannot be read", "无法读取的注册信息"),
-        &table(&[t("Key", "键"), t("Reason", "原因")], &rows),
+        &html! { (table(&[t("Key", "键"), t("Reason", "原因")], &rows)) (omitted(keys.len(), PAGE_INSTANCES)) },
     )
 }
 
@@ -257,7 +257,7 @@ pub(super) fn registered(instances: &[Arc<Instance>], node: Option<&Node>, user:
                         }
                     } @else { (instance.weight) }
                 }
-                (figure_cells(node.and_then(|node| node.instances.get(&instance.id))))
+                (figure_cells(node.and_then(|node| node.instances.get(&instance.id)), &failures(instance.service.as_str(), ("", ""))))
                 td { (action(user, &[if instance.enabled && instance.status == Status::Up { "drain" } else { "enable" }, "reset"], &fields)) }
             }
         }
@@ -282,7 +282,7 @@ fn unregistered(processes: &[ProcessReport], service: &str, node: Option<&Node>)
             tr {
                 td { (instance.id) " " span.muted { (instance.version) } }
                 td { (time(instance.started_ms)) }
-                (figure_cells(node.and_then(|node| node.instances.get(&instance.id))))
+                (figure_cells(node.and_then(|node| node.instances.get(&instance.id)), &failures(service, ("", ""))))
             }
         }
     };
@@ -300,7 +300,7 @@ fn routes(node: Option<&Node>) -> Html {
                 @let name = route.rsplit(' ').next().unwrap_or_default().trim_start_matches('/');
                 tr {
                     td { a href=(link("traces", &[("service", node.name.as_bytes()), ("name", name.as_bytes())])) { (route) } }
-                    (figure_cells(Some(summary)))
+                    (figure_cells(Some(summary), &failures(&node.name, ("name", name))))
                     td { a href=(link("charts", &[("service", node.name.as_bytes()), ("route", route.as_bytes())])) { (t("Charts", "图表")) } }
                 }
             }
@@ -352,14 +352,12 @@ fn breakers(processes: &[ProcessReport], service: &str) -> Html {
         }
     };
 
-    table(
-        &[
-            t("Process", "进程"),
-            t("Method", "方法"),
-            t("State", "状态"),
-        ],
-        &rows,
-    )
+    let titles = [
+        t("Process", "进程"),
+        t("Method", "方法"),
+        t("State", "状态"),
+    ];
+    html! { (table(&titles, &rows)) (omitted(all.len(), PAGE_INSTANCES)) }
 }
 
 fn limits(processes: &[ProcessReport], service: &str) -> Html {
@@ -384,8 +382,6 @@ fn limits(processes: &[ProcessReport], service: &str) -> Html {
         }
     };
 
-    table(
-        &[t("Process", "进程"), t("Gauge", "指标"), t("#Value", "#值")],
-        &rows,
-    )
+    let titles = [t("Process", "进程"), t("Gauge", "指标"), t("#Value", "#值")];
+    html! { (table(&titles, &rows)) (omitted(processes.len(), PAGE_INSTANCES)) }
 }

@@ -62,6 +62,12 @@ pub(super) async fn page(console: &Console, params: &Params) -> Result<Page> {
     ));
     let content = html! {
         (facts(&trace))
+        @if trace.is_unsampled {
+            p.muted #unsampled { (t(
+                "This trace was not sampled. It has only the requests and the calls to services that have failed or were slow.",
+                "此链路未被采样，只记录了失败或缓慢的请求和服务调用。",
+            )) }
+        }
         @if let Some(at) = cause {
             @let row = &trace.rows[at];
             p.notice.bad #cause data-span={ "span-" (row.id) } {

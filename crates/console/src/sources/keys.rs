@@ -1,6 +1,9 @@
 //! Lists and searches keys. Nothing here returns a key below a closed prefix.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use catena_client::{
@@ -15,6 +18,8 @@ use crate::{
     secrets::{closed_prefix, hide_value},
     user::User,
 };
+
+const DOCUMENTS: &str = "/config/v1/";
 
 /// The most entries on a page.
 const ENTRIES_MAX: usize = 100;
@@ -114,10 +119,13 @@ impl Store {
         Ok(listing)
     }
 
-    /// The keys whose name or visible value contains a text, in any letter case.
+    /// The keys whose name or visible value contains a text, in any letter case, in the order of
+    /// [`search_order`].
     pub(crate) async fn search(&self, text: &str, from: &[u8], user: &User) -> Result<Listing> {
         let (begun, mut listing) = (Instant::now(), Listing::default());
-        let (mut cursor, text) = (Cursor::new(b"", from), text.to_lowercase());
+        let text = text.to_lowercase();
+        let mut ranges = search_order(from).into_iter();
+        let mut cursor = ranges.next().unwrap_or_default();
         let mut size = ENTRIES_MAX;
         while cursor.next.is_some() && begun.elapsed() < SEARCH_TIME {
             let batch = cursor.read(self, size).await?.into_iter();
@@ -136,6 +144,9 @@ impl Store {
                     return Ok(listing);
                 }
                 listing.entries.push(Entry::Key(key));
+            }
+            if cursor.next.is_none() {
+                cursor = ranges.next().unwrap_or_default();
             }
         }
 
@@ -164,8 +175,52 @@ impl Store {
     }
 }
 
+/// The ranges of a search from a key on, or all for an empty one: the documents, the team's other keys, and
+/// then Catena's own.
+fn search_order(from: &[u8]) -> Vec<Cursor> {
+    let roots = catena_key_roots::all().map(|root| root.prefix);
+    let own: BTreeSet<_> = roots.filter(|prefix| prefix.ends_with("/v1/")).collect();
+    let below = |prefix: &str| {
+        (
+            Bytes::copy_from_slice(prefix.as_bytes()),
+            prefix_end(prefix.as_bytes()),
+        )
+    };
+
+    // As an end, a zero byte is the end of the store.
+    let zero = Bytes::from_static(b"\0");
+    let mut ranges = vec![below(DOCUMENTS)];
+    let mut start = zero.clone();
+    for (first, end) in own.iter().copied().map(below) {
+        ranges.push((std::mem::replace(&mut start, end), first));
+    }
+    ranges.push((start, zero.clone()));
+    ranges.extend(
+        own.iter()
+            .copied()
+            .filter(|prefix| *prefix != DOCUMENTS)
+            .map(below),
+    );
+
+    let contains =
+        |(start, end): &(Bytes, Bytes)| **start <= *from && (*end == zero || *from < **end);
+    let first = ranges.iter().position(contains);
+    let cursors = ranges.into_iter().enumerate().skip(first.unwrap_or(0));
+    let cursors = cursors.map(|(index, (start, end))| {
+        let mut cursor = Cursor { next: None, end };
+        cursor.move_to(if Some(index) == first {
+            Bytes::copy_from_slice(from)
+        } else {
+            start
+        });
+        cursor
+    });
+    cursors.filter(|cursor| cursor.next.is_some()).collect()
+}
+
 /// A position in a range. It is never within a closed prefix: links contain it, and a position that
 /// the reader chooses would reveal the keys there.
+#[derive(Default)]
 struct Cursor {
     next: Option<Bytes>,
     end: Bytes,

@@ -5,7 +5,10 @@
 //! takes the user and leaves the value out.
 
 use bytes::Bytes;
-use catena_client::pb::KeyValueView;
+use catena_client::{
+    pb::{KeyValueView, RangeRequest},
+    request,
+};
 use catena_config::ConfigCenter;
 use catena_middleware::Result;
 
@@ -28,6 +31,19 @@ impl Store {
 impl<'a> Values<'a> {
     pub(crate) async fn get(self, key: impl Into<Bytes>) -> Result<Option<KeyValueView>> {
         self.store.get(key).await
+    }
+
+    /// The text that a key had at a revision, or 0 for a time before the key. `None` if it is compacted.
+    pub(crate) async fn text_at(self, key: &str, revision: i64) -> Option<String> {
+        if revision <= 0 {
+            return Some(String::new());
+        }
+        let range = RangeRequest {
+            revision,
+            ..request::get(key.to_owned())
+        };
+        let found = self.store.range(range).await.ok()?.pop()?;
+        Some(String::from_utf8_lossy(&found.value).into_owned())
     }
 
     /// For reading documents, and for checking changes without storing them.

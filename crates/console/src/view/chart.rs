@@ -20,6 +20,9 @@ const TICK_SECONDS: [i64; 14] = [
 ];
 const TICKS_MAX: i64 = 8;
 
+/// The labels of the time axis that have room on a phone.
+const NARROW_LABELS_MAX: usize = 3;
+
 pub(crate) struct Plot<'a> {
     pub(crate) id: &'a str,
     pub(crate) title: &'a str,
@@ -136,11 +139,13 @@ impl Plot<'_> {
             .find(|step| (end - start) <= step * TICKS_MAX)
             .unwrap_or(end - start);
         let ticks = (start.div_euclid(step) + 1..=end.div_euclid(step)).map(|number| number * step);
+        let ticks: Vec<i64> = ticks.collect();
+        let stride = ticks.len().div_ceil(NARROW_LABELS_MAX);
         html! {
-            @for ms in ticks {
+            @for (index, &ms) in ticks.iter().enumerate() {
                 svg x=(self.percent(ms)) {
                     line.grid y2=(HEIGHT + 4.0) {}
-                    text y=(HEIGHT + 17.0) text-anchor="middle" { (clock(ms)) }
+                    text.minor[index % stride != 0] y=(HEIGHT + 17.0) text-anchor="middle" { (clock(ms)) }
                 }
             }
         }

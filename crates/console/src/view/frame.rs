@@ -38,6 +38,10 @@ impl Frame<'_> {
                     p #offline .problem role="status" hidden {
                         (t("The console does not answer. This page shows the last known state.", "控制台无响应，以下是最后的状态。"))
                     }
+                    p #kept-text .notice role="status" hidden { (t("Your text is kept below. Save it when the page is back.", "您输入的内容保留在下方，请在页面恢复后保存。")) }
+                    div #interruption {}
+                    template #no-answer { p.problem { (t("The console does not answer.", "控制台无响应。")) } }
+                    template #maybe-applied { p.notice { (t("The change may have been made. Look at the page before you repeat it.", "变更可能已经生效。重试之前请先查看页面。")) } }
                     main #main tabindex="-1" data-live[page.is_live] {
                         div #quorum role="status" {
                             @if !self.has_quorum {

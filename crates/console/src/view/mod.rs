@@ -18,6 +18,6 @@ pub(crate) use graph::graph;
 pub use page::Page;
 pub use widgets::{Action, Tone, badge, buttons, card, field, problem, select, table, try_card};
 pub(crate) use widgets::{
-    Paging, action, action_title, figure_cells, figure_titles, hidden, is_empty, is_failing,
-    notice, values_notice,
+    Paging, action, action_title, editor_text, failures, figure_cells, figure_titles, hidden,
+    is_empty, is_failing, notice, omitted, values_notice,
 };

@@ -1,4 +1,4 @@
-//! The fields `since` and `until`, which charts and the search for traces share.
+//! The fields `since` and `until`, which all searches and the charts share.
 
 use catena_collector::parse_time;
 use catena_middleware::Result;

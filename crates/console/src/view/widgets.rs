@@ -9,8 +9,8 @@ use maud::{Html, html};
 use super::{millis, percent, rate};
 use crate::{
     language::t,
-    params::Params,
-    secrets::hide,
+    params::{Params, link},
+    secrets::{hide, with_placeholders},
     user::{User, VALUES_SCOPE},
 };
 
@@ -107,15 +107,44 @@ pub(crate) fn is_failing(summary: &Summary) -> bool {
     summary.error_ratio >= 0.01
 }
 
-pub(crate) fn figure_cells(summary: Option<&Summary>) -> Html {
+/// The link to the failed traces of a service, with a further field of the search unless its value is empty.
+pub(crate) fn failures(service: &str, (field, value): (&str, &str)) -> String {
+    let fields = [("service", service), (field, value), ("status", "error")];
+    link(
+        "traces",
+        &fields.map(|(name, value)| (name, value.as_bytes())),
+    )
+}
+
+/// `failures` is the link that a red figure gets.
+pub(crate) fn figure_cells(summary: Option<&Summary>, failures: &str) -> Html {
     html! {
         @if let Some(summary) = summary.filter(|summary| summary.count > 0) {
             td.number { (rate(summary.rate)) }
-            td.number.failed[is_failing(summary)] { (percent(summary.error_ratio)) }
+            @if is_failing(summary) { td.number.failed { a href=(failures) { (percent(summary.error_ratio)) } } }
+            @else { td.number { (percent(summary.error_ratio)) } }
             @for latency in [summary.p50_ms, summary.p95_ms] { td.number { (latency.map(millis).unwrap_or_default()) } }
         } @else {
             @for _ in 0..4 { td.number.muted { "–" } }
         }
+    }
+}
+
+/// Says how many entries of a list are left out.
+pub(crate) fn omitted(total: usize, shown_max: usize) -> Html {
+    html! { @if total > shown_max { p.muted { (total - shown_max) (t(" more are not shown.", " 项未显示。")) } } }
+}
+
+/// The text area of the page's editor, whose form must have the id `editor`. The script numbers its lines, and
+/// keeps its text until it is saved.
+pub(crate) fn editor_text(label: &str, name: &str, rows: u8, text: &str) -> Html {
+    html! {
+        div.lines {
+            div.gutter data-source aria-hidden="true" {}
+            // Browsers drop a line feed after the start tag.
+            textarea name=(name) rows=(rows) wrap="off" spellcheck="false" aria-label=(label) { "\n" (with_placeholders(text)) }
+        }
+        div #line-error data-source role="alert" {}
     }
 }
 

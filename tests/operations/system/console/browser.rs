@@ -7,7 +7,7 @@ use axum::{Router, routing::post};
 use catena_api::etcd::etcdserverpb::TxnRequest;
 use catena_app::data::{Database, Tables, now_ms, values};
 use catena_client::request::{Operation, put};
-use framework::{Suite, Target, case, http_request, with_time_limit};
+use framework::{Suite, Target, case, http_request, root, with_time_limit};
 use serde_json::json;
 use tokio::net::TcpListener;
 
@@ -16,7 +16,7 @@ use super::{
     install::{run, script},
     start_alone, start_with_chain,
 };
-use crate::{Case, TIME_LIMIT, fixture::Chain, poll};
+use crate::{Case, TIME_LIMIT, fixture::Chain, gateway::PRICE, poll};
 
 pub(super) const CASES: &[Case] = &[
     case!(an_operator_uses_every_page),
@@ -26,8 +26,17 @@ pub(super) const CASES: &[Case] = &[
 /// Far longer than any other hop of an order.
 const PROVIDER_DELAY: Duration = Duration::from_millis(1200);
 
-/// Adds the measurement, if `CATENA_CONSOLE_SCALE` is set.
+/// Adds the measurement if `CATENA_CONSOLE_SCALE` is set, and the README's picture if `UPDATE` is set.
 pub(super) fn add(suite: &mut Suite) {
+    suite.add(
+        "console::own_service".to_owned(),
+        super::own_service::follow,
+    );
+    if std::env::var_os("UPDATE").is_some() {
+        suite.add("console::picture".to_owned(), || {
+            crate::run(case!(take_picture))
+        });
+    }
     if std::env::var_os("CATENA_CONSOLE_SCALE").is_some() {
         suite.add("console::scale".to_owned(), measure);
     }
@@ -123,6 +132,20 @@ async fn an_alert_leads_to_its_log_line_and_the_canary(chain: &mut Chain) -> Res
     let split = chain.ctl("config get _shared canary.yaml").await?.concat();
     ensure!(split.contains("version: '2', weight: 0"), "{split}");
     Ok(())
+}
+
+/// Writes `docs/console.png`, after half a minute of orders.
+async fn take_picture(chain: &mut Chain) -> Result<()> {
+    let script = script("picture.js")?;
+    let console = start_with_chain(chain).await?;
+    chain.gateway.add_product("tea", 1000).await?;
+    chain.gateway.deposit("ann", 1000 * PRICE).await?;
+    for number in 0..150 {
+        chain.gateway.place("ann", &number.to_string(), 1).await?;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    let file = root().join("docs/console.png").display().to_string();
+    run(&script, &[&console.address, &file]).await.map(drop)
 }
 
 /// Prints how long Chromium needs for a full file of the collector, a large trace, a large store and

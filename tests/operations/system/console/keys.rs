@@ -36,7 +36,8 @@ async fn a_key_is_edited_and_keeps_its_lease_and_secrets(chain: &mut Chain) -> R
     console.change(create.clone()).await?;
     assert_eq!(store.get("/shop/db").await?.kvs[0].value(), "10.0.0.1:5432");
     assert_eq!(console.post("apply", &stale).await?.status, 409);
-    console.refusal(&create, 409).await?;
+    let (preview, _) = console.preview(create).await?;
+    assert!(preview.contains("Somebody else has saved"), "{preview}");
 
     let (text, lease) = (
         "size: 1\r\npassword: S3CR\r\n",

@@ -7,6 +7,7 @@ mod client;
 pub(crate) mod install;
 mod keys;
 mod outages;
+mod own_service;
 mod routes;
 mod stored_text;
 mod trace_logs;

@@ -49,7 +49,7 @@ async fn store_values(chain: &Chain, admin: &Console) -> Result<()> {
     let listener = json!({"main.yaml": {"version": 2, "state": "rejected", "error": MARK}});
     let store = chain.store.client(0)?;
     for (key, value) in [
-        ("/shop/redis.conf", "requirepass tulip"),
+        ("/shop/redis.conf", "open_sesame tulip"),
         ("/shop/changed", MARK),
         ("/shop/changed", "new"),
         ("/registry/v1/default/shop/one", &instance.to_string()),
@@ -64,8 +64,8 @@ async fn store_values(chain: &Chain, admin: &Console) -> Result<()> {
     let routes = ROUTES.replace("FOLDER", &chain.path(MARK));
     for (app, content) in [
         ("gateway", routes.as_str()),
-        ("shop", "dsn: root:tulip@/old"),
-        ("shop", "dsn: root:tulip@/shop\na: 1"),
+        ("shop", "dsn: root/tulip@/old"),
+        ("shop", "dsn: root/tulip@/shop\na: 1"),
     ] {
         let edit = admin.edit(app, content).await?;
         admin
@@ -77,7 +77,7 @@ async fn store_values(chain: &Chain, admin: &Console) -> Result<()> {
         ("rule", "trial"),
         ("labels", "bed=tulip"),
     ];
-    let edit = admin.edit("shop", "dsn: root:tulip@/new").await?;
+    let edit = admin.edit("shop", "dsn: root/tulip@/new").await?;
     admin.change(with_fields(edit, &canary)).await.map(drop)
 }
 
@@ -122,7 +122,7 @@ async fn reader_sees_names_and_sizes_but_no_values(chain: &mut Chain) -> Result<
     assert!(shown.contains("5 B") && !shown.contains(MARK), "{shown}");
 
     // The results of a search must not depend on a value.
-    let search = "search?q=requirepass+t";
+    let search = "search?q=open_sesame+t";
     viewer.wait_for(search, "/shop/redis.conf").await?;
     assert!(!reader.get(search).await?.body.contains("/shop/redis.conf"));
 

@@ -16,7 +16,7 @@ use crate::{
     sources::routes::{GATEWAY, ROUTES, Rule, settings, text, texts},
     timeouts::part,
     user::User,
-    view::{Tone, badge, figure_cells, figure_titles, percent, table},
+    view::{Tone, badge, failures, figure_cells, figure_titles, omitted, percent, table},
 };
 
 /// The most routes on the page of a service.
@@ -104,6 +104,7 @@ pub(in crate::pages) async fn to_service(
     let figures = gateway.map(|it| it.routes.clone()).unwrap_or_default();
     let mut entries = entries(&all, &figures);
     entries.retain(|entry| entry.route.leads_to(name));
+    let total = entries.len();
     entries.truncate(ROUTES_OF_SERVICE_MAX);
     if entries.is_empty() {
         return Html::default();
@@ -115,6 +116,7 @@ pub(in crate::pages) async fn to_service(
         section.card #gateway-routes {
             h2 { (t("Routes of the gateway", "网关路由")) }
             (tables)
+            (omitted(total, ROUTES_OF_SERVICE_MAX))
         }
     }
 }
@@ -197,7 +199,7 @@ fn rows(entry: &Entry<'_>, summary: Option<&RouteSummary>) -> Html {
                 }
                 @let name = figures.get(line).map_or(&idle, |it| it.0);
                 td.method { a href=(charts(name)) { (name.split_once(' ').map_or("gRPC", |it| it.0)) } }
-                (figure_cells(figures.get(line).map(|it| it.1)))
+                (figure_cells(figures.get(line).map(|it| it.1), &failures_of(name)))
             }
         }
     }
@@ -214,6 +216,12 @@ pub(super) fn state(state: Option<&RouteState>, is_failing: bool) -> Html {
         Some(RouteState::Unknown(_)) | None => (Tone::Warning, t("unknown", "未知")),
     };
     html! { (badge(tone, name)) div.muted { (hide(state.map_or("", RouteState::cause))) } }
+}
+
+/// The span of a gRPC call has no slash before its name.
+pub(super) fn failures_of(route: &str) -> String {
+    let name = format!("\"{}\"", route.trim_start_matches('/'));
+    failures(GATEWAY, ("name", &name))
 }
 
 pub(super) fn charts(route: &str) -> String {

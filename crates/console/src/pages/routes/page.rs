@@ -25,8 +25,8 @@ use crate::{
     timeouts::part,
     user::User,
     view::{
-        Page, Paging, action_title, card, field, figure_cells, figure_titles, notice, problem,
-        select, table, try_card, values_notice,
+        Page, Paging, action_title, card, field, figure_cells, figure_titles, notice, omitted,
+        problem, select, table, try_card, values_notice,
     },
 };
 
@@ -105,7 +105,11 @@ fn figures(topology: &Topology) -> Figures {
 fn notices(survey: &Survey) -> Html {
     let closed = survey.closed_sites().into_iter();
     let closed = closed.map(|hosts| format!("{}{hosts}", t("In maintenance: ", "维护中：")));
-    html! { @for text in closed.chain(survey.warnings()).take(WARNINGS_SHOWN) { (notice(&hide(&text))) } }
+    let all: Vec<_> = closed.chain(survey.warnings()).collect();
+    html! {
+        @for text in all.iter().take(WARNINGS_SHOWN) { (notice(&hide(text))) }
+        (omitted(all.len(), WARNINGS_SHOWN))
+    }
 }
 
 /// Links to the documents that have a list.
@@ -121,7 +125,7 @@ fn others(entries: &[Entry<'_>], figures: &Figures) -> Html {
     let configured = HashSet::<_>::from_iter(entries.iter().flat_map(Entry::figure_names));
     let rows = html! {
         @for (name, summary) in figures.iter().filter(|(name, _)| !configured.contains(name)) {
-            tr { td { a href=(list::charts(name)) { (name) } } (figure_cells(Some(summary))) }
+            tr { td { a href=(list::charts(name)) { (name) } } (figure_cells(Some(summary), &list::failures_of(name))) }
         }
     };
     table(&figure_titles(&[t("Route", "路由")], &[]), &rows)

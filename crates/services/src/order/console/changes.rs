@@ -30,7 +30,22 @@ pub(super) async fn repair<'a>(
     params: &Params,
 ) -> Result<Plan<'a>> {
     let order = part(chain.order(&params.text("id"))).await?;
+    let was = |state| order.history.iter().any(|change| change.state() == state);
     let (state, effect) = match action {
+        "confirm" if was(State::Cancelling) => {
+            return Err(invalid(t(
+                "the return of its stock and its money has begun, so it can only be cancelled",
+                "库存和款项已开始退回，只能取消此订单",
+            )));
+        }
+        // The order service confirms only what was paid.
+        "confirm" if !was(State::Paid) && !was(State::Confirmed) => (
+            State::Unspecified,
+            t(
+                "The order is not paid. It tries again to take its stock and its payment. It is confirmed if it gets both, and cancelled otherwise.",
+                "订单尚未支付。将再次尝试扣减库存和款项：两者都成功则确认订单，否则取消订单。",
+            ),
+        ),
         "confirm" => (
             State::Confirmed,
             t(
