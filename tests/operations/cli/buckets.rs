@@ -95,3 +95,20 @@ async fn credentials_come_from_the_url_the_environment_a_file_or_a_role() {
         assert!(error.contains(expected), "{expected}: {error}");
     }
 }
+
+#[test]
+fn doctor_finds_a_bucket_without_a_key() {
+    let directory = tempfile::tempdir().unwrap();
+    let flags = [
+        "--backup-interval=1h",
+        "--backup-bucket=s3://backups",
+        "--endpoints=127.0.0.1:1",
+    ];
+    let mut doctor = crate::catena();
+    doctor
+        .current_dir(&directory)
+        .args(["doctor", "backup"])
+        .args(flags);
+    let printed = crate::stdout(&crate::output(&mut doctor));
+    assert!(printed.contains("the bucket gets no backups"), "{printed}");
+}

@@ -9,7 +9,8 @@ use std::{
 use catena_app::{
     Access, App, RunningService, Service, StartError,
     module::{
-        Context, Key, Module, ModuleSettings, Parts, SettingValue, SharedKey, TypedKey, parse,
+        Context, Finding, Key, Module, ModuleSettings, Parts, SettingValue, SharedKey, TypedKey,
+        parse,
     },
 };
 use catena_collector::health::CheckSource;
@@ -298,6 +299,16 @@ impl Module for BackupModule {
             );
         }
         Ok(())
+    }
+
+    async fn examine(&self, settings: &ModuleSettings) -> Vec<Finding> {
+        // Without a key, no bucket is opened.
+        if !settings.get(&ENCRYPT_TO).is_empty() {
+            return Vec::new();
+        }
+        let problem = upload_target(settings).ok().and_then(|it| it.problem());
+        let remedy = "until then, an alert is open";
+        Vec::from_iter(problem.map(|problem| Finding::warning("backup", problem, remedy)))
     }
 
     async fn start(&self, context: &Context<'_>) -> Result<RunningService, StartError> {

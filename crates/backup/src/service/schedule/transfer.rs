@@ -23,7 +23,7 @@ pub(in crate::service) enum UploadTarget {
 }
 
 impl UploadTarget {
-    pub(super) fn problem(&self) -> Option<String> {
+    pub(in crate::service) fn problem(&self) -> Option<String> {
         let text = "the bucket gets no backups, because they would not be encrypted: set \
                     --backup-encrypt-to to a public key of age, or to none to upload plain text, \
                     and restart the service";
