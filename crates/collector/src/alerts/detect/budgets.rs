@@ -164,19 +164,24 @@ impl Budgets {
 
     /// Objectives in the table are listed even without events, so that a wrong name shows.
     pub(super) fn statuses(&self, clock: Clock) -> Vec<ObjectiveStatus> {
-        let mut all = BTreeMap::from_iter(self.objectives.named().map(|name| (name, None)));
+        let mut all = BTreeMap::from_iter(self.objectives.named().map(|name| (name, Vec::new())));
         for (scope, budget) in self.scopes.iter().filter(|it| it.0.instance.is_empty()) {
             let known = all.entry((&scope.service, &scope.route)).or_default();
-            known.get_or_insert(&budget.ledgers);
+            known.push(&budget.ledgers);
         }
 
         let mut statuses = Vec::new();
         for ((service, route), ledgers) in all {
             let objective = self.objectives.of(service, route).1;
             for (at, kind) in KINDS.into_iter().enumerate() {
-                let last = |window| ledgers.map(|it| it[at].last(clock, window));
-                let [short, long] = [SHORT, LONG].map(|window| last(window).unwrap_or_default());
+                // The callers can see failures that the service does not report, as when it is dead.
                 let target = objective.target(kind);
+                let [short, long] = [SHORT, LONG].map(|window| {
+                    let counts = ledgers.iter().rev().map(|it| it[at].last(clock, window));
+                    let worst =
+                        counts.max_by(|a, b| a.burn_rate(target).total_cmp(&b.burn_rate(target)));
+                    worst.unwrap_or_default()
+                });
                 statuses.extend(objective.is_enabled.then(|| ObjectiveStatus {
                     service: service.clone(),
                     route: route.clone(),

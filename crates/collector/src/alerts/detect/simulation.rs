@@ -47,7 +47,7 @@ pub(super) struct Simulation {
     lag: usize,
     series: Vec<(SeriesKey, Figures)>,
     history: History,
-    detector: Detector,
+    pub(super) detector: Detector,
 }
 
 /// The latency of an operation in milliseconds, and whether it has failed.

@@ -160,6 +160,16 @@ fn dead_service_and_dead_or_slow_consumer_are_named() {
 }
 
 #[test]
+fn objective_is_listed_with_the_failures_that_only_callers_see() {
+    let mut system = warm(3);
+    system.fault = ("way to 1", 0.0, 0.2);
+    system.run(40);
+    let mut statuses = system.detector.statuses().into_iter();
+    let errors = statuses.find(|it| it.service == "shop" && it.kind == AlertKind::Errors);
+    assert!(errors.unwrap().burn_rate_short > 1.0);
+}
+
+#[test]
 fn rare_slow_messages_that_hold_up_the_others_raise_an_alert() {
     let mut system = warm(10);
     (system.load, system.stall_ms) = (40, 900.0);
