@@ -134,7 +134,7 @@ async fn an_alert_leads_to_its_log_line_and_the_canary(chain: &mut Chain) -> Res
     Ok(())
 }
 
-/// Writes `docs/console.png`, after half a minute of orders.
+/// Writes `docs/console.png`, after half a minute of orders. The machine needs a Chinese font.
 async fn take_picture(chain: &mut Chain) -> Result<()> {
     let script = script("picture.js")?;
     let console = start_with_chain(chain).await?;
