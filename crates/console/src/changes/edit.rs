@@ -43,10 +43,14 @@ impl Edit {
             .as_ref()
             .is_some_and(|base| hide(base) == hide(current));
         if looks_current {
+            let text = t(
+                "Somebody else has changed hidden values since you began. A placeholder keeps their value, and a value that you have typed replaces it.",
+                "您开始编辑后，其他人修改了隐藏的值。占位符会保留对方的值，您输入的值则会替换它。",
+            );
             return Ok(Self {
                 typed,
                 base: current.to_owned(),
-                conflict: None,
+                conflict: (base.as_deref() != Some(current)).then(|| notice(text)),
             });
         }
 

@@ -12,6 +12,7 @@ use crate::{Case, fixture::Chain};
 
 pub(super) const CASES: &[Case] = &[
     case!(a_key_is_edited_and_keeps_its_lease_and_secrets),
+    case!(an_edit_keeps_and_names_a_password_that_was_changed_meanwhile),
     case!(protected_keys_and_binary_values_are_refused),
     case!(a_document_is_deleted_and_restored),
     case!(changes_work_with_the_rights_of_grant),
@@ -26,6 +27,24 @@ async fn edit(console: &Console, key: &str, value: &str) -> Result<(Value, Strin
     let shown = between(&page, "aria-label=\"Value\">\n", "</textarea>")?;
     let fields = json!({"action": "put-key", "key": key, "base": base, "value": value});
     Ok((fields, shown.replace('\r', "")))
+}
+
+async fn an_edit_keeps_and_names_a_password_that_was_changed_meanwhile(
+    chain: &mut Chain,
+) -> Result<()> {
+    let (console, store) = (start_alone(chain).await?, chain.store.client(0)?);
+    store.put("/shop/db", "password: old\npool: 1").await?;
+    let (fields, _) = edit(&console, "/shop/db", "password: ‹hidden 1›\npool: 2").await?;
+    store.put("/shop/db", "password: new\npool: 1").await?;
+
+    let (preview, _) = console.preview(fields.clone()).await?;
+    assert!(preview.contains("has changed hidden values"), "{preview}");
+    console.change(fields).await?;
+    assert_eq!(
+        store.get("/shop/db").await?.kvs[0].value(),
+        "password: new\npool: 2"
+    );
+    Ok(())
 }
 
 async fn a_key_is_edited_and_keeps_its_lease_and_secrets(chain: &mut Chain) -> Result<()> {
