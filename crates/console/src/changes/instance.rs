@@ -97,11 +97,19 @@ pub(super) async fn plan<'a>(
                 .ok_or_else(changed)
         }),
     };
-    if change.stops_calls() && part(revives_share_of_zero(values, instance)).await? {
-        plan.warn(t(
-            "Afterwards, no instance with a share above 0 takes calls, so the instances with 0 % get them.",
-            "此后比例大于 0 的实例均不可调用，因此调用会发往比例为 0 的实例。",
-        ));
+    if change.stops_calls() {
+        // Documents that cannot be read must not keep an operator from draining.
+        match part(revives_share_of_zero(values, instance)).await {
+            Ok(false) => {}
+            Ok(true) => plan.warn(t(
+                "Afterwards, no instance with a share above 0 takes calls, so the instances with 0 % get them.",
+                "此后比例大于 0 的实例均不可调用，因此调用会发往比例为 0 的实例。",
+            )),
+            Err(_) => plan.warn(t(
+                "The splits cannot be read, so it is unknown which version gets the calls.",
+                "无法读取分流规则，因此无法确定调用会发往哪个版本。",
+            )),
+        }
     }
     Ok(plan)
 }
