@@ -13,7 +13,7 @@ const HOSTS: [&str; 3] = ["10.0.0.1", "10.0.0.2", "10.0.0.3"];
 /// The machine of the page's own program.
 const SHOP_HOST: &str = "10.0.0.2";
 
-/// What `upgrade-load` writes.
+/// What the script `load` writes.
 const KINDS: [&str; 3] = ["keys", "users", "orders"];
 
 /// After each step, this many further writes of each kind must succeed.
@@ -25,7 +25,7 @@ const WITH_TOKEN: &str = "--oauth2-bearer $(cat token)";
 /// No acknowledged write is lost, and every mix of the two releases takes writes.
 pub(super) async fn follow(site: &Site, previous: &Path) -> Result<()> {
     create_old_cluster(site, previous).await?;
-    let load = framework::root().join("tests/operations/system/cluster/upgrade-load");
+    let load = framework::root().join("tests/operations/system/cluster/upgrade/load");
     site.succeeds(&format!(
         "'{}' {} >load.out 2>&1 &",
         load.display(),
