@@ -14,21 +14,23 @@ const PREVIOUS: &str = "710f4322";
 
 /// Builds the release before this one, and returns its program.
 pub fn previous_release() -> Result<PathBuf> {
-    build("catena")
+    build(&["catena", "--features=catena/database-servers"])
 }
 
 /// Builds only `catena-store` of that release, which takes much less time.
 pub fn previous_store() -> Result<PathBuf> {
-    build("catena-store")
+    build(&["catena-store"])
 }
 
-fn build(program: &str) -> Result<PathBuf> {
+/// `arguments` are the name of the program, and further arguments of cargo.
+fn build(arguments: &[&str]) -> Result<PathBuf> {
     // Concurrent tests would build in the same directory.
     static BUILDING: Mutex<()> = Mutex::new(());
     let _building = BUILDING.lock();
 
     let built = Command::new(root().join("tests/upgrade/build-release"))
-        .args([PREVIOUS, program])
+        .arg(PREVIOUS)
+        .args(arguments)
         .stderr(Stdio::inherit())
         .output()?;
     ensure!(built.status.success(), "cannot build {PREVIOUS}");

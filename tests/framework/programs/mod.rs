@@ -11,7 +11,7 @@
 //! | grpcurl 1.9.3 | built from the Go module `tests/peers/grpcurl` | go |
 //! | grpc-gateway 2.29.0 | built from the Go module `tests/peers/grpc-gateway` | go |
 //! | Kafka 4.4.0 | Maven packages, listed in `tests/peers/kafka` | java 25 and mvn |
-//! | MariaDB, PostgreSQL, PgBouncer, Redis, Alertmanager, promtool | the installed programs, or Debian's packages | apt-get and dpkg, not root |
+//! | MariaDB, PostgreSQL, PgBouncer, Redis, Alertmanager, Prometheus | the installed programs, or Debian's packages | apt-get and dpkg, not root |
 //! | MySQL 8.4.2, Kubernetes 1.34.3, Helm 4.2.0, SeaweedFS 4.18, Traefik 3.7.1 | conda-forge | micromamba |
 //! | ShardingSphere-Proxy 5.1.0 | Maven Central, by `tests/peers/shardingsphere` | java 25, mvn, unshare and ip |
 //! | Nacos 3.1.0 | a third party's jars on Maven Central, by `tests/peers/nacos/server` | java 25, mvn, unshare and ip |
@@ -64,7 +64,7 @@ pub use network_namespace::{OWN_ADDRESS, rerun_in_network_namespace};
 pub use nginx::Nginx;
 pub use node::{node, node_modules};
 pub use pgbouncer::PgBouncer;
-pub use prometheus::{alertmanager, promtool};
+pub use prometheus::{alertmanager, prometheus, promtool};
 pub use python::{python, python_packages};
 pub use redis::RedisServer;
 pub use sharding_proxy::ShardingProxy;

@@ -1,4 +1,6 @@
-//! Prometheus's Alertmanager and `promtool`, from Debian's packages.
+//! Prometheus, its Alertmanager and `promtool`, from Debian's packages.
+
+use std::path::PathBuf;
 
 use super::{
     MissingProgram, Tool,
@@ -30,6 +32,12 @@ pub fn alertmanager() -> Result<Tool, MissingProgram> {
 
     let unshare = Tool::new("unshare".into());
     Ok(arguments.into_iter().fold(unshare, Tool::leading_arg))
+}
+
+/// Finds or fetches the server of Prometheus.
+pub fn prometheus() -> Result<PathBuf, MissingProgram> {
+    let command = PROMETHEUS.programs(&["prometheus"])?.command("prometheus");
+    Ok(command.get_program().into())
 }
 
 /// Finds or fetches `promtool`.

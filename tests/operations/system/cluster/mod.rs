@@ -50,9 +50,9 @@ pub(crate) fn add(suite: &mut Suite) {
     let is_named = |name| env::args().any(|argument| argument.contains(name));
     if is_named("upgrade_under_load") {
         add("upgrade_under_load", || {
-            let previous = framework::programs::previous_release()?;
+            let programs = upgrade::Programs::fetch()?;
             run_without_cluster(Orders::Sqlite, async move |site| {
-                upgrade::follow(site, &previous).await
+                upgrade::follow(site, &programs).await
             })
         });
     }

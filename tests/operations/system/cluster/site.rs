@@ -70,6 +70,17 @@ pub(super) fn blocks_of(page: &'static str, heading: &str) -> Result<Vec<&'stati
         .collect())
 }
 
+/// Starts a server that the machines reach at [`CLIENT`].
+pub(super) async fn start_postgres() -> Result<DatabaseServer> {
+    // The page promises that PostgreSQL's default limit is enough.
+    let flags = ["-h", "0.0.0.0", "--max-connections=100"];
+    let server = DatabaseServer::start_with(DatabaseKind::Postgres, &flags).await?;
+    let allow = "echo host all all samenet scram-sha-256 >> pg_hba.conf";
+    server.execute(&format!("COPY (SELECT WHERE false) TO PROGRAM '{allow}'"))?;
+    server.execute("SELECT pg_reload_conf()")?;
+    Ok(server)
+}
+
 impl Site {
     pub(super) async fn new(orders: Orders) -> Result<Self> {
         let (network, dir) = (Network::enter()?, tempfile::tempdir()?);
@@ -100,12 +111,7 @@ impl Site {
 
         let (mut database, mut orders_flag) = (None, "--orders-on 10.0.0.3".to_owned());
         if orders == Orders::Postgres {
-            // The page promises that PostgreSQL's default limit is enough.
-            let flags = ["-h", "0.0.0.0", "--max-connections=100"];
-            let server = DatabaseServer::start_with(DatabaseKind::Postgres, &flags).await?;
-            let allow = "echo host all all samenet scram-sha-256 >> pg_hba.conf";
-            server.execute(&format!("COPY (SELECT WHERE false) TO PROGRAM '{allow}'"))?;
-            server.execute("SELECT pg_reload_conf()")?;
+            let server = start_postgres().await?;
             let url = server.create_database()?.replace("127.0.0.1", CLIENT);
             (database, orders_flag) = (Some(server), format!("--database {url}"));
         }

@@ -1,20 +1,30 @@
 //! The steps of "Upgrading" and "Rolling back", under load, on a cluster of the previous release.
+//!
+//! The cluster has routes, a login proxy and Prometheus. Its users are in PostgreSQL, and its orders in SQLite.
 
-use std::{collections::HashSet, fs, path::Path};
+mod prometheus;
+mod staff_site;
+
+use std::{
+    collections::HashSet,
+    fs::{self, OpenOptions},
+    io::Write,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, Result, ensure};
-use framework::catena_binary;
+use framework::{catena_binary, programs};
 
-use super::site::{CURL, Site, blocks};
-use crate::poll;
+use super::site::{CURL, Site, blocks, start_postgres};
+use crate::{network::CLIENT, poll};
 
 const HOSTS: [&str; 3] = ["10.0.0.1", "10.0.0.2", "10.0.0.3"];
 
 /// The machine of the page's own program.
 const SHOP_HOST: &str = "10.0.0.2";
 
-/// What the script `load` writes.
-const KINDS: [&str; 3] = ["keys", "users", "orders"];
+/// What the script `load` writes or requests.
+const KINDS: [&str; 4] = ["keys", "users", "orders", "pages"];
 
 /// After each step, this many further writes of each kind must succeed.
 const WRITES_PER_STEP: usize = 50;
@@ -22,9 +32,32 @@ const WRITES_PER_STEP: usize = 50;
 /// The previous release has signed this token.
 const WITH_TOKEN: &str = "--oauth2-bearer $(cat token)";
 
+/// They cannot be fetched from within the network.
+pub(super) struct Programs {
+    previous: PathBuf,
+    oauth2_proxy: PathBuf,
+    prometheus: PathBuf,
+}
+
+impl Programs {
+    pub(super) fn fetch() -> Result<Self> {
+        Ok(Self {
+            previous: programs::previous_release()?,
+            oauth2_proxy: programs::oauth2_proxy()?.join("oauth2-proxy"),
+            prometheus: programs::prometheus()?,
+        })
+    }
+}
+
 /// No acknowledged write is lost, and every mix of the two releases takes writes.
-pub(super) async fn follow(site: &Site, previous: &Path) -> Result<()> {
-    create_old_cluster(site, previous).await?;
+pub(super) async fn follow(site: &Site, programs: &Programs) -> Result<()> {
+    let previous = &programs.previous;
+    let postgres = start_postgres().await?;
+    let users = postgres.create_database()?.replace("127.0.0.1", CLIENT);
+    create_old_cluster(site, previous, &users).await?;
+    staff_site::start(site, &programs.oauth2_proxy).await?;
+    prometheus::start(site, &programs.prometheus).await?;
+
     let load = framework::root().join("tests/operations/system/cluster/upgrade/load");
     site.succeeds(&format!(
         "'{}' {} >load.out 2>&1 &",
@@ -33,10 +66,12 @@ pub(super) async fn follow(site: &Site, previous: &Path) -> Result<()> {
     ))?;
     wait_for_writes(site).await?;
 
+    staff_site::correct_hole(site, &catena_binary())?;
     site.succeeds("catena backup before.tar.gz && cp -a catena-cluster old-cluster")?;
     install(site, &catena_binary(), "bin")?;
     site.succeeds("catena cluster update")?;
     switch_machines(site, &catena_binary()).await?;
+    prometheus::point_at(site, prometheus::ADMIN_PORT).await?;
     still_works(site).await?;
 
     install(site, previous, "bin")?;
@@ -45,6 +80,7 @@ pub(super) async fn follow(site: &Site, previous: &Path) -> Result<()> {
          cp -a old-cluster/machines old-cluster/programs catena-cluster",
     )?;
     switch_machines(site, previous).await?;
+    prometheus::point_at(site, prometheus::PUBLIC_PORT).await?;
 
     site.wait_for_success("touch stop; test -e stopped").await?;
     println!("{}", site.succeeds("wc -l acknowledged/* failed/*")?);
@@ -68,7 +104,7 @@ async fn switch_machines(site: &Site, program: &Path) -> Result<()> {
     wait_until_unit_runs(site, SHOP_HOST, "catena-shop", program).await
 }
 
-async fn create_old_cluster(site: &Site, previous: &Path) -> Result<()> {
+async fn create_old_cluster(site: &Site, previous: &Path, user_database: &str) -> Result<()> {
     install(site, previous, "old")?;
     install(site, previous, "bin")?;
     for host in HOSTS {
@@ -76,7 +112,19 @@ async fn create_old_cluster(site: &Site, previous: &Path) -> Result<()> {
         site.succeeds(&format!("echo PATH=$SITE/{host}.bin:$PATH >{host}.env"))?;
     }
 
-    site.follow("Creating the cluster").await?;
+    let (init, start) = blocks("Creating the cluster")?[0]
+        .split_once('\n')
+        .context("the block has only one command")?;
+    site.succeeds(init)?;
+    let settings = format!("[settings.user]\ndatabase = \"{user_database}\"\n");
+    append(site, "catena-cluster/cluster.toml", &settings)?;
+    append(
+        site,
+        "catena-cluster/admin/auth.yaml",
+        staff_site::ACCESS_RULES,
+    )?;
+    site.succeeds("catena cluster update")?;
+    site.run_block(start).await?;
     site.wait_until_healthy().await?;
     for host in HOSTS {
         wait_until_unit_runs(site, host, "catena-member", previous).await?;
@@ -98,6 +146,11 @@ async fn create_old_cluster(site: &Site, previous: &Path) -> Result<()> {
         {admin}/balances/buyer/deposits --json '{{"cents":1000000000}}'"#
     ))?;
     Ok(())
+}
+
+fn append(site: &Site, file: &str, text: &str) -> Result<()> {
+    let mut file = OpenOptions::new().append(true).open(site.path(file))?;
+    Ok(file.write_all(text.as_bytes())?)
 }
 
 fn install(site: &Site, program: &Path, folder: &str) -> Result<()> {
@@ -168,6 +221,7 @@ async fn still_works(site: &Site) -> Result<()> {
         site.prints(&format!("{gateway}/shop"), "error: 401")?;
     }
 
+    staff_site::still_works(site)?;
     site.succeeds("catena backup verify before.tar.gz")?;
     site.succeeds("catena backup after.tar.gz && rm after.tar.gz")?;
     site.wait_until_healthy().await
