@@ -69,7 +69,7 @@ async fn run_go_example(is_embedded: bool) -> Result<()> {
     .await
 }
 
-/// The steps of `docs/services/etcd-clients.md`.
+/// The example with etcd's client in `docs/services/gin.md`.
 async fn follow_the_manual(ctl: &Tool, greeter: &Tool, gateway: &Gateway) -> Result<()> {
     let publish = async |application: &str, document: &str, text: &str| {
         let put = ["config", "put", application, document, "-"];

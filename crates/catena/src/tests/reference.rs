@@ -107,7 +107,7 @@ several ways, strongest first:
 | TOML file: `catena run FILE.toml`, or `--settings FILE` for your own programs | `age-min = 18` in the table `[user]` |
 
 An unknown flag or key is refused, and an unknown `CATENA_` environment variable gives a warning. `catena config explain` prints every value and its
-source. A change of `ttl` in a document applies at the next start. [Forms of values](../services/configuration.md#forms-of-values) describes lists,
+source. A change of `ttl` in a document applies at the next start. [Forms of values](configuration.md#forms-of-values) describes lists,
 booleans and repeated flags.
 
 `services`, `nacos`, `registry`, `secrets-id` and `enable-store-auth` are only for `catena run`. With a Chinese locale, its default language is `zh`.
@@ -183,7 +183,7 @@ fn describe(command: &Command, path: &str, text: &mut String) {
         .get_arguments()
         .any(|flag| flag.get_id() == "registry");
     if matches!(path, "catena up" | "catena dev") {
-        text.push_str("\nIt takes the [settings](settings.md), with [some exceptions](../start/local.md#settings-that-are-refused).\n");
+        text.push_str("\nIt takes the [settings](settings.md), with [some exceptions](local.md#settings-that-are-refused).\n");
     } else if has_settings {
         text.push_str("\nIt takes all [settings](settings.md).\n");
     }

@@ -175,7 +175,7 @@ async fn ensure_stopped(hosts: &[Host]) -> Result<()> {
     ensure!(
         running.is_empty(),
         "this would lock out machines that are serving: {}. Stop their members first, or add --force. \
-         To rehearse a restore, see \"A restore drill\" in docs/operations/secure-cluster.md",
+         To rehearse a restore, see \"A restore drill\" in docs/operations/machines.md",
         running.join(", ")
     );
     Ok(())

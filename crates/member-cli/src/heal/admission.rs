@@ -128,7 +128,7 @@ impl Situation {
                 "start the members that have data. If a majority has lost its data, restore a \
                  backup, or start one member that has data with --force-new-cluster, and add the \
                  others again (docs/store/recovery.md; after `catena cluster init`, \
-                 docs/operations/secure-cluster.md){start_anew}"
+                 docs/operations/machines.md){start_anew}"
             ),
             Wait::StillRunning => {
                 "stop that process, or check the peer URLs of this one".to_owned()

@@ -1,4 +1,4 @@
-// The service greeter registers itself, and watches its configuration, with etcd's own client. See docs/services/etcd-clients.md.
+// The service greeter registers itself, and watches its configuration, with etcd's own client. See docs/services/gin.md.
 package main
 
 import (

@@ -1,4 +1,5 @@
-//! The commands of `docs/operations/secure-cluster.md`, on three network namespaces, with faults between them.
+//! The commands of `docs/operations/secure-cluster.md` and `docs/operations/machines.md`, on three network
+//! namespaces, with faults between them.
 //!
 //! `tests/run system quiet_for_ten_minutes` and `upgrade_under_load` run only if they are named.
 

@@ -16,7 +16,11 @@ use crate::{
     poll,
 };
 
-const PAGE: &str = include_str!("../../../../docs/operations/secure-cluster.md");
+/// Two pages, with the same machines.
+const PAGE: &str = concat!(
+    include_str!("../../../../docs/operations/secure-cluster.md"),
+    include_str!("../../../../docs/operations/machines.md"),
+);
 
 /// The machines of the page that are not 1, 2 and 3, each with its namespace.
 const FURTHER_MACHINES: [(usize, usize); 5] = [(4, 1), (5, 2), (11, 1), (12, 2), (13, 3)];
