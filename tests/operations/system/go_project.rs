@@ -1,4 +1,4 @@
-//! The project in `docs/examples/go`, through the steps of `docs/services/go.md`.
+//! The project in `docs/examples/go`, with the commands and documents of `docs/services/go.md`.
 
 use std::{
     collections::BTreeSet,
@@ -21,6 +21,31 @@ use crate::{TIME_LIMIT, fixture::Chain, poll};
 
 /// The pause between the requests of a customer.
 const PAUSE: Duration = Duration::from_millis(20);
+
+const GUIDE: &str = include_str!("../../../docs/services/go.md");
+
+/// The text of the guide from this heading on.
+fn section(heading: &str) -> Result<&'static str> {
+    let (_, text) = GUIDE
+        .split_once(&format!("\n## {heading}\n"))
+        .context("the guide has no such section")?;
+    Ok(text.split("\n## ").next().unwrap_or(text))
+}
+
+/// The arguments of the command of a section that begins with `catena START`.
+fn command(heading: &str, start: &str) -> Result<&'static str> {
+    let lines = section(heading)?.lines();
+    lines
+        .filter_map(|line| line.strip_prefix("catena "))
+        .find(|arguments| arguments.starts_with(start))
+        .with_context(|| format!("{heading} has no command `catena {start}`"))
+}
+
+/// The blocks of YAML in a section.
+fn documents(heading: &str) -> Result<Vec<&'static str>> {
+    let blocks = section(heading)?.split("```");
+    Ok(blocks.filter_map(|block| block.strip_prefix("yaml\n")).collect())
+}
 
 pub(crate) fn add(suite: &mut Suite) {
     suite.add("go_project::is_developed_and_tested".to_owned(), develop);
@@ -53,8 +78,18 @@ async fn develop() -> Result<()> {
     let project = directory.path().join("go");
     copy_example(&project)?;
     let catena = catena_in(&project).env("GOFLAGS", "-trimpath -buildvcs=false");
-    let tested = catena.run(&["dev", "--", "go", "test", "-vet=off", "./system"])?;
+
+    let files = ["catena.yaml", "config/folder.yaml", "config/gateway/routes.yaml"];
+    let documents = documents("Develop")?;
+    for (index, file) in files.into_iter().enumerate() {
+        assert_eq!(fs::read_to_string(project.join(file))?, documents[index]);
+    }
+
+    // CI vets the example separately, and only this package has tests.
+    let test = command("Test", "dev")?.replace("./...", "-vet=off ./system");
+    let tested = catena.run(&test.split(' ').collect::<Vec<_>>())?;
     ensure!(tested.ok()?.starts_with("ok"));
+    catena.run(&["apply", "config", "--check"])?.ok()?;
     Ok(())
 }
 
@@ -65,34 +100,36 @@ async fn run(registry: Target) -> Result<()> {
     chain.finish(result)
 }
 
+/// The section with the commands that start an environment.
+const START: &str = "Staging and production";
+
 /// The project in one namespace.
 struct Environment {
     catena: Tool,
+    namespace: &'static str,
     binaries: PathBuf,
     gateway: String,
 }
 
 impl Environment {
     /// Applies the folder, and starts a gateway and version 1 of each program.
-    async fn start(chain: &Chain, namespace: &str) -> Result<(Self, Vec<RunningTool>)> {
+    async fn start(chain: &Chain, namespace: &'static str) -> Result<(Self, Vec<RunningTool>)> {
         let environment = Self {
             catena: catena_in(Path::new(&chain.path("go")))
                 .env("CATENA_ENDPOINTS", &chain.store.endpoints())
+                .env("CATENA_GATEWAY_ADMIN_LISTEN", "127.0.0.1:0")
                 .env("CATENA_NAMESPACE", namespace),
+            namespace,
             binaries: go_examples()?,
             gateway: format!("127.0.0.1:{}", free_port()),
         };
-        environment.run("apply config").await?;
+        environment.run(command(START, "apply")?).await?;
 
-        let mut running = vec![environment.catena.spawn(&[
-            "run",
-            "gateway",
-            "--gateway-built-in=none",
-            "--gateway-admin-listen=127.0.0.1:0",
-            &format!("--gateway-listen={}", environment.gateway),
-        ])?];
+        let gateway = environment.arguments(command(START, "run gateway")?);
+        let mut running = vec![environment.catena.spawn(&gateway)?];
         for program in ["prices", "reporter", "api"] {
-            running.push(environment.register(program, 1).await?);
+            let line = command(START, &format!("register {program}"))?;
+            running.push(environment.register(line, &format!("{program}-1")).await?);
         }
         poll("the price arrives", async || {
             let response = http_get(&environment.gateway, "/prices/tea").await.ok()?;
@@ -102,24 +139,28 @@ impl Environment {
         Ok((environment, running))
     }
 
+    /// Adapts a command of the guide to this environment.
+    fn arguments(&self, line: &str) -> Vec<String> {
+        let adapt = |word: &str| match word.strip_prefix("bin/") {
+            Some(program) => self.binaries.join(program).display().to_string(),
+            None => word
+                .replace("staging", self.namespace)
+                .replace("127.0.0.1:8081", &self.gateway),
+        };
+        line.split(' ').map(adapt).collect()
+    }
+
     async fn run(&self, line: &'static str) -> Result<String> {
         let catena = self.catena.clone();
-        let arguments: Vec<&str> = line.split(' ').collect();
+        let arguments = self.arguments(line);
         let done = tokio::task::spawn_blocking(move || catena.run(&arguments));
         done.await??.ok().context(line)
     }
 
-    async fn register(&self, program: &str, version: u32) -> Result<RunningTool> {
-        let register = self.catena.spawn(&[
-            "register",
-            program,
-            "--project=catena.yaml",
-            &format!("--service-version={version}"),
-            &format!("--id={program}-{version}"),
-            "--",
-            &self.binaries.join(program).display().to_string(),
-        ])?;
-        poll(&format!("{program} is healthy"), async || {
+    async fn register(&self, line: &str, id: &str) -> Result<RunningTool> {
+        let line = line.replace(" -- ", &format!(" --id {id} -- "));
+        let register = self.catena.spawn(&self.arguments(&line))?;
+        poll(&format!("{id} is healthy"), async || {
             register
                 .output()
                 .contains("the program is healthy")
@@ -163,16 +204,16 @@ async fn release(chain: &Chain) -> Result<()> {
     let stop = CancellationToken::new();
     let customers = [staging.customer(&stop), production.customer(&stop)];
 
-    fs::create_dir(chain.path("go/config/_shared"))?;
-    let set_share = async |percent: u32| {
-        let rest = 100 - percent;
-        let split = format!("[{{weight: {rest}}}, {{version: '2', weight: {percent}}}]");
-        let document = format!("upstreams: {{prices: {{split: {split}}}}}");
-        fs::write(chain.path("go/config/_shared/canary.yaml"), document)?;
-        production.run("apply config").await
+    let shared = PathBuf::from(chain.path("go/config/_namespaces/production/_shared"));
+    fs::create_dir(&shared)?;
+    let split = documents("Release")?[0];
+    let publish = async |document: &str| {
+        fs::write(shared.join("canary.yaml"), document)?;
+        production.run(command("Release", "apply")?).await
     };
-    set_share(0).await?;
-    let _canary = production.register("prices", 2).await?;
+    publish(&split.replace("weight: 10", "weight: 0")).await?;
+    let canary = command("Release", "register")?;
+    let _canary = production.register(canary, "prices-2").await?;
     fs::write(chain.path("go/menu.yaml"), "menu: {tea: 320}")?;
     production
         .run("ctl config gray put prices menu.yaml new menu.yaml --id=prices-2")
@@ -180,11 +221,12 @@ async fn release(chain: &Chain) -> Result<()> {
     assert_eq!(production.count_new_prices(100).await?, 0);
 
     // At 10 %, a count outside this range has a probability below one in a million.
-    set_share(10).await?;
+    publish(split).await?;
     let count = production.count_new_prices(600).await?;
     ensure!((25..=100).contains(&count), "{count} of 600");
 
-    let _new_api = production.register("api", 2).await?;
+    let new_api = command(START, "register api")?.replace("version 1", "version 2");
+    let _new_api = production.register(&new_api, "api-2").await?;
     let mut streams = Vec::new();
     for _ in 0..10 {
         streams.push(http_send(&production.gateway, "GET", "/prices/tea/events", &[], "").await?);
@@ -196,7 +238,7 @@ async fn release(chain: &Chain) -> Result<()> {
         assert_eq!(String::from_utf8_lossy(&events).matches("EUR").count(), 5);
     }
 
-    production.run("apply config --undo").await?;
+    production.run(command("Roll back", "apply")?).await?;
     assert_eq!(production.count_new_prices(100).await?, 0);
 
     stop.cancel();
