@@ -141,9 +141,9 @@ impl Environment {
 
     /// Adapts a command of the guide to this environment.
     fn arguments(&self, line: &str) -> Vec<String> {
-        let adapt = |word: &str| match word.strip_prefix("bin/") {
-            Some(program) => self.binaries.join(program).display().to_string(),
-            None => word
+        let adapt = |word: &str| match word.split('/').collect::<Vec<_>>()[..] {
+            ["bin", _version, program] => self.binaries.join(program).display().to_string(),
+            _ => word
                 .replace("staging", self.namespace)
                 .replace("127.0.0.1:8081", &self.gateway),
         };
