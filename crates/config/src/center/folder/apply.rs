@@ -122,7 +122,10 @@ pub enum ApplyError {
     #[error("{0} in the meantime: compare again with --diff, and then repeat the command")]
     Conflict(String),
     /// The folder has no apply, or its last one is undone already.
-    #[error("the folder {0} has no apply to undo in this namespace")]
+    #[error(
+        "the folder {0} has no apply to undo in this namespace; only the last apply can be undone, \
+         so apply an earlier commit to go back further"
+    )]
     NothingToUndo(String),
     /// An undo would revert somebody else's later change too.
     #[error(
