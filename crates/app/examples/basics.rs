@@ -107,7 +107,11 @@ pub(crate) async fn main() -> Result<(), StartError> {
         .nest("/v1", group)
         .layer(from_fn(name_the_service));
 
-    let service = Service::new("basics").http(routes).forms_below("/form");
+    // A registered service that is stopped raises an alert.
+    let service = Service::new("basics")
+        .http(routes)
+        .forms_below("/form")
+        .without_registration();
     let defaults = Settings::new("basics").listen("127.0.0.1:8091");
     App::from_args(defaults)?.run(service).await
 }

@@ -44,7 +44,9 @@ fn command(heading: &str, start: &str) -> Result<&'static str> {
 /// The blocks of YAML in a section.
 fn documents(heading: &str) -> Result<Vec<&'static str>> {
     let blocks = section(heading)?.split("```");
-    Ok(blocks.filter_map(|block| block.strip_prefix("yaml\n")).collect())
+    Ok(blocks
+        .filter_map(|block| block.strip_prefix("yaml\n"))
+        .collect())
 }
 
 pub(crate) fn add(suite: &mut Suite) {
@@ -79,7 +81,11 @@ async fn develop() -> Result<()> {
     copy_example(&project)?;
     let catena = catena_in(&project).env("GOFLAGS", "-trimpath -buildvcs=false");
 
-    let files = ["catena.yaml", "config/folder.yaml", "config/gateway/routes.yaml"];
+    let files = [
+        "catena.yaml",
+        "config/folder.yaml",
+        "config/gateway/routes.yaml",
+    ];
     let documents = documents("Develop")?;
     for (index, file) in files.into_iter().enumerate() {
         assert_eq!(fs::read_to_string(project.join(file))?, documents[index]);
