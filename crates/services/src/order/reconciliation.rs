@@ -59,7 +59,7 @@ row! { struct RunRow { created_ms: i64, compared: i64, findings: String } }
 
 row! {
     /// Where the next scheduled run continues.
-    #[derive(Default)]
+    #[derive(Clone, Default)]
     struct Position {
         /// The record that has this position.
         id: i64,
@@ -67,6 +67,8 @@ row! {
         last_id: i64,
         /// The sweep continues after this id.
         swept_id: i64,
+        /// The findings of that record.
+        findings: String,
     }
 }
 
@@ -77,7 +79,8 @@ impl Reconciler {
         let rows = self.book.shards.databases()[0]
             .query(&Position::select(last), values![Ids::first_at(now_ms())])
             .await?;
-        let mut position = Position::first(&rows)?.unwrap_or_default();
+        let recorded = Position::first(&rows)?.unwrap_or_default();
+        let mut position = recorded.clone();
         self.book.shards.refresh().await;
 
         let mut comparison = Comparison::begin(self, mode).await?;
@@ -89,11 +92,27 @@ impl Reconciler {
         comparison.report_skipped();
         if mode != (Mode::Scheduled { audits: false }) {
             comparison.audit().await?;
+        } else if comparison.report.findings.is_empty()
+            && self.is_current(&recorded, &position).await?
+        {
+            return Ok(comparison.report);
         }
+
         if !mode.is_dry() {
             self.record(&comparison.report, &position).await?;
         }
         Ok(comparison.report)
+    }
+
+    /// Whether a run without findings would add nothing to the last record. An idle shop then writes
+    /// only with each audit.
+    async fn is_current(&self, recorded: &Position, now: &Position) -> Result<bool> {
+        if !recorded.findings.is_empty() || recorded.swept_id != now.swept_id {
+            return Ok(false);
+        }
+        let newer = values![recorded.last_id];
+        let orders = self.book.read_available("id > ? LIMIT 1", newer).await?;
+        Ok(orders.is_empty())
     }
 
     async fn advance(&self, comparison: &mut Comparison<'_>, at: &mut Position) -> Result<()> {

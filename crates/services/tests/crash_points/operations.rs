@@ -78,9 +78,9 @@ async fn scheduled_runs_skip_no_order(chain: &Chain) {
     );
     chain.execute(Order, &others).await;
 
-    let passed = format!("order_reconciliations WHERE last_id > {id} + 1024 * 1200");
+    let passed = format!("order_reconciliations WHERE last_id >= {id} + 1024 * 1200");
     until("no order is new", async || {
-        chain.count(Order, &passed).await > 1
+        chain.count(Order, &passed).await > 0
     })
     .await;
 
