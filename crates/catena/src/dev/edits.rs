@@ -88,7 +88,7 @@ impl Selection {
         })
     }
 
-    /// A file, or all files below a directory.
+    /// A file, or all files and directories below a directory.
     pub(super) fn whole(path: &Path) -> Self {
         Self {
             root: path.to_owned(),
@@ -108,7 +108,9 @@ impl Selection {
 
         let mut listing = Listing::new();
         for entry in walk.flatten() {
-            if entry.file_type().is_some_and(|kind| kind.is_file())
+            // In a folder of documents, an empty directory stands for an application without any.
+            let counts = |kind: fs::FileType| kind.is_file() || (kind.is_dir() && !self.obeys_git);
+            if entry.file_type().is_some_and(counts)
                 && self.selects(entry.path())
                 && let Ok(file) = entry.metadata()
             {
@@ -255,5 +257,15 @@ mod tests {
             let names = Vec::from_iter(names.map(|it| it.to_str().unwrap()));
             assert_eq!(names.join(" "), expected, "{patterns:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn new_empty_directory_is_an_edit_of_a_folder() {
+        let root = tempfile::tempdir().unwrap();
+        let mut edits = Edits::start(Some(Selection::whole(root.path()))).await;
+
+        fs::create_dir(root.path().join("prices")).unwrap();
+
+        assert_eq!(edits.next().await, "prices");
     }
 }

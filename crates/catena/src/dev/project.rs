@@ -108,11 +108,13 @@ impl<'a> Running<'a> {
         let folder = self.folder();
         let watched = folder.as_ref().filter(|_| follows_edits);
         let edits = Edits::start(watched.map(|it| Selection::whole(&it.path))).await;
+        let mut has_fault = false;
         if let Some(folder) = &folder
             && let Err(error) = folder.apply().await
         {
             ensure!(follows_edits, error);
             folder.report(&error);
+            has_fault = true;
         }
 
         let programs = programs.into_iter().map(|program| spawn(program.run()));
@@ -126,7 +128,8 @@ impl<'a> Running<'a> {
                 folder.follow(edits, &self.applied).await;
             }
         };
-        tokio::join!(self.announce_start(), self.follow_file(), follow_folder);
+        let announce = self.announce_start(has_fault);
+        tokio::join!(announce, self.follow_file(), follow_folder);
         pending().await
     }
 
@@ -219,7 +222,8 @@ impl<'a> Running<'a> {
         (!names.is_empty()).then(|| names.join(", "))
     }
 
-    async fn announce_start(&self) {
+    async fn announce_start(&self, folder_had_fault: bool) {
+        let applied = self.applied.subscribe();
         self.wait_for_programs().await;
         let store = self.process.store.address();
         let namespace = self.process.app().namespace();
@@ -228,6 +232,9 @@ impl<'a> Running<'a> {
         );
         if let Some(names) = self.programs_in(State::Exited) {
             text += &format!("\nnot running until the next edit: {names}");
+        }
+        if folder_had_fault && !applied.has_changed().unwrap_or_default() {
+            text += "\nno route or document is published until the folder is corrected";
         }
         self.output.print(&text);
     }
