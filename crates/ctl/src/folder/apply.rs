@@ -89,11 +89,11 @@ pub async fn apply(options: &ApplyOptions, modules: &[&'static dyn Module]) -> R
         options.job(&manifest, namespace, Goal::Undo)
     } else {
         let layout = Layout::read(&options.directory)?;
-        if !layout.skipped.is_empty() {
-            crate::print_to_stderr(printable(&format!(
-                "skipped: {}",
-                layout.skipped.join(", ")
-            )));
+        // Git's own files, such as `.gitkeep`, surprise nobody.
+        let mut skipped = layout.skipped.clone();
+        skipped.retain(|path| !path.split('/').any(|name| name.starts_with(".git")));
+        if !skipped.is_empty() {
+            crate::print_to_stderr(printable(&format!("skipped: {}", skipped.join(", "))));
         }
         if options.check {
             check(options, Arc::new(layout), modules).await?;
