@@ -52,7 +52,7 @@ use catena_member_cli::{
     remote_store, server, shutdown,
 };
 use catena_terminal::{print, print_to_stderr, with_right_suggestion};
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 /// A replicated key-value store with etcd's API, a service registry, and services that use them
 #[derive(Debug, Parser)]
@@ -186,8 +186,16 @@ fn run_command(arguments: &[String]) -> anyhow::Result<ExitCode> {
 }
 
 fn parse(arguments: &[String]) -> Result<Catena, clap::Error> {
-    let words = normalize_arguments(&Catena::command(), arguments);
-    Catena::try_parse_from(&words).map_err(|error| {
+    // Describing all commands takes most of the time of a short one, so this does it once.
+    let program = Catena::command();
+    let words = normalize_arguments(&program, arguments);
+    let parsed = program
+        .try_get_matches_from(&words)
+        .and_then(|mut matches| {
+            Catena::from_arg_matches_mut(&mut matches)
+                .map_err(|error| error.format(&mut Catena::command()))
+        });
+    parsed.map_err(|error| {
         local::misplaced_flag(arguments, &error)
             .unwrap_or_else(|| with_right_suggestion(error, Catena::command(), &words))
     })

@@ -1,5 +1,7 @@
 //! The command line of `catena run`, `catena doctor` and `catena config explain`.
 
+use std::{collections::HashSet, sync::LazyLock};
+
 use catena_app::{
     Settings,
     module::{self, Key, Setting, Values, parse},
@@ -96,10 +98,9 @@ pub(crate) fn all_settings() -> Values {
 /// The flags of an embedded store member: those of `catena server` whose names no other setting
 /// uses.
 pub(super) fn member_flags() -> impl Iterator<Item = &'static Flag> {
-    let taken: Vec<String> = all_settings().iter().map(Setting::flag).collect();
-    flags::all().filter(move |flag| {
-        !taken.iter().any(|taken| taken == flag.name) && !SERVER_ONLY.contains(&flag.name)
-    })
+    static TAKEN: LazyLock<HashSet<String>> =
+        LazyLock::new(|| all_settings().iter().map(Setting::flag).collect());
+    flags::all().filter(|flag| !TAKEN.contains(flag.name) && !SERVER_ONLY.contains(&flag.name))
 }
 
 impl clap::FromArgMatches for Flags {
