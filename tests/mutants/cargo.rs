@@ -48,6 +48,23 @@ pub(crate) fn test(tree: &Tree, command: &mutant::Command, log: &str) -> Result<
     run(tree, command, &last, TEST_TIMEOUT, log)
 }
 
+/// The arguments of cargo that select the libraries of `tests/run`, and make the crates of the store
+/// quick to compile again.
+fn profile(command: &mutant::Command) -> Vec<String> {
+    let mut arguments = vec![
+        "--profile=extended".to_owned(),
+        "--features=catena-shared-build/full".to_owned(),
+    ];
+    for name in ["api", "raft", "runtime", "server", "store", "wal"] {
+        let package = format!("--config=profile.extended.package.catena-{name}");
+        arguments.push(format!("{package}.codegen-units=256"));
+        if command.is_quick() {
+            arguments.push(format!("{package}.opt-level=0"));
+        }
+    }
+    arguments
+}
+
 fn run(
     tree: &Tree,
     command: &mutant::Command,
@@ -63,6 +80,7 @@ fn run(
     let mut cargo = framework::cargo();
     cargo
         .args(["test", "--offline"])
+        .args(profile(command))
         .args(command.binary.split(' '))
         .args(last)
         .current_dir(&tree.root)

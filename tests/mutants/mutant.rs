@@ -3,7 +3,7 @@
 //! ```text
 //! Breaks: the response is sent before the sync that must cover it
 //! Guarantee: K1
-//! Test: cargo test --profile extended --test simulation -- durable_records_survive_crashes
+//! Test: cargo test --test simulation -- durable_records_survive_crashes
 //! Output: no prefix from
 //! Test: cargo test --test robustness -- catena_x1::powercut-slow-fsync
 //! Output: K1

@@ -110,7 +110,7 @@ impl Tree {
         }
 
         if !tree.target.exists() {
-            tree.link_libraries(&target.join("debug"))?;
+            tree.link_libraries(&target.join("extended"))?;
         }
         Ok(tree)
     }
@@ -130,7 +130,7 @@ impl Tree {
     /// so links are safe. Files that are changed in place are copied, and so are all files if links
     /// are not supported.
     fn link_libraries(&self, from: &Path) -> Result<()> {
-        let to = self.target.join("debug/build");
+        let to = self.target.join("extended/build");
         fs::create_dir_all(&to)?;
         let Ok(packages) = fs::read_dir(from.join("build")) else {
             return Ok(());
@@ -140,7 +140,11 @@ impl Tree {
             let package = package?;
             let name = package.file_name();
             if !name.to_string_lossy().starts_with(WORKSPACE_PREFIX) {
-                link_or_copy(&package.path(), &to.join(&name))?;
+                // Another build may remove a file meanwhile. Cargo compiles what is missing.
+                match link_or_copy(&package.path(), &to.join(&name)) {
+                    Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error)?,
+                    _ => {}
+                }
             }
         }
         Ok(())
@@ -211,7 +215,7 @@ impl Drop for Applied<'_> {
     }
 }
 
-fn link_or_copy(from: &Path, to: &Path) -> Result<()> {
+fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     let meta = fs::metadata(from)?;
     if meta.is_dir() {
         fs::create_dir_all(to)?;

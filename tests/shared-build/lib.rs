@@ -7,6 +7,9 @@
 //! This crate is a default member of the workspace, and asks for the same features in its ordinary
 //! dependencies. `cargo install` and `cargo build -p catena` do not select it, so the program that
 //! users install does not get them.
+//!
+//! In the same way, the feature `full` lets `cargo test` share its libraries with `tests/run`.
+//! `.ci/run` and the mutation tests use it.
 
 // Without these lines, cargo would report the dependencies as unused.
 use goldenscript as _;
@@ -15,3 +18,7 @@ use proptest as _;
 use protox as _;
 use sqlx as _;
 use tokio as _;
+#[cfg(feature = "full")]
+use {
+    age as _, hickory_proto as _, instant_acme as _, rdkafka as _, redis as _, reqsign_aws_v4 as _,
+};

@@ -1,6 +1,6 @@
 //! Cargo, with the environment of the user.
 
-use std::{env, process::Command};
+use std::{env, ffi::OsStr, process::Command};
 
 /// Prefixes of the variables that cargo and `.ci/time-tests` set for a test. Build scripts that
 /// depend on them would run again, and all dependents would be recompiled.
@@ -16,12 +16,17 @@ const TEST_VARIABLES: [&str; 7] = [
 
 /// Returns the command `cargo` without the variables that cargo set for this process.
 pub fn cargo() -> Command {
-    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    without_test_variables(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// The same for a program that calls cargo.
+pub(super) fn without_test_variables(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
         if TEST_VARIABLES.iter().any(|prefix| text.starts_with(prefix)) {
-            cargo.env_remove(&name);
+            command.env_remove(&name);
         }
     }
-    cargo
+    command
 }

@@ -1,14 +1,10 @@
 //! The previous release of Catena, built from the history of the repository.
 
-use std::{
-    path::PathBuf,
-    process::{Command, Stdio},
-    sync::Mutex,
-};
+use std::{path::PathBuf, process::Stdio};
 
 use anyhow::{Result, ensure};
 
-use super::root;
+use super::{cargo::without_test_variables, root};
 
 const PREVIOUS: &str = "710f4322";
 
@@ -24,11 +20,7 @@ pub fn previous_store() -> Result<PathBuf> {
 
 /// `arguments` are the name of the program, and further arguments of cargo.
 fn build(arguments: &[&str]) -> Result<PathBuf> {
-    // Concurrent tests would build in the same directory.
-    static BUILDING: Mutex<()> = Mutex::new(());
-    let _building = BUILDING.lock();
-
-    let built = Command::new(root().join("tests/upgrade/build-release"))
+    let built = without_test_variables(root().join("tests/upgrade/build-release"))
         .arg(PREVIOUS)
         .args(arguments)
         .stderr(Stdio::inherit())

@@ -135,8 +135,6 @@ fn with_generated_code(name: &'static str) -> Result<PathBuf, MissingProgram> {
         install_once(name, &pin, |dir| {
             let go = |command: &str| {
                 let mut go = Command::new("go");
-                // The generators then share compiled packages with the program.
-                go.env("GOFLAGS", "-trimpath -buildvcs=false");
                 go.current_dir(&module).arg(command);
                 go
             };
@@ -144,7 +142,7 @@ fn with_generated_code(name: &'static str) -> Result<PathBuf, MissingProgram> {
             let mut build = go("build");
             // A dependency of Kitex uses a private function of `encoding/json`.
             build
-                .args(["-ldflags=-checklinkname=0", "-o"])
+                .args(["-trimpath", "-ldflags=-w -checklinkname=0", "-o"])
                 .arg(dir.join(name));
             run_install_command(build, "go")
         })

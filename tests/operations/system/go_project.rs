@@ -79,7 +79,7 @@ async fn develop() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let project = directory.path().join("go");
     copy_example(&project)?;
-    let catena = catena_in(&project).env("GOFLAGS", "-trimpath -buildvcs=false");
+    let catena = catena_in(&project);
 
     let files = [
         "catena.yaml",

@@ -24,6 +24,7 @@ mod site;
 
 use std::{
     process::ExitCode,
+    thread::available_parallelism,
     time::{Duration, Instant},
 };
 
@@ -90,7 +91,9 @@ fn main() -> ExitCode {
         return code;
     }
 
-    let mut suite = Suite::from_args();
+    // Its tests wait more than those of other suites.
+    let processors = available_parallelism().map_or(1, usize::from);
+    let mut suite = Suite::with_threads(processors + 2);
     cluster::add(&mut suite);
     chart::add(&mut suite);
     regions::add(&mut suite);

@@ -41,7 +41,7 @@ fn main() -> ExitCode {
             run();
             Ok(())
         })
-        .with_ignored_flag(*name == LONG_TEST && !framework::is_extended())
+        .with_ignored_flag(*name == LONG_TEST && !sim::seeds::is_extended())
     });
     libtest_mimic::run(&arguments, trials.collect()).exit_code()
 }

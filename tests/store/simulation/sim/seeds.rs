@@ -62,10 +62,16 @@ pub(crate) fn set_test_name(name: &'static str) {
     TEST.set(name);
 }
 
+/// Whether `tests/run` has started the simulation. The framework of the other suites also tells this,
+/// but with it, each choice of optional features would compile the simulation again.
+pub(crate) fn is_extended() -> bool {
+    std::env::var_os("TESTS_EXTENDED").is_some()
+}
+
 /// The number of seeds for a simulation of whole clusters: `all` under `tests/run`, and one in the
 /// unoptimised build of `cargo test`.
 pub(crate) fn cluster_seeds(all: u64) -> u64 {
-    if framework::is_extended() { all } else { 1 }
+    if is_extended() { all } else { 1 }
 }
 
 /// Runs `scenario` with `count` seeds.
