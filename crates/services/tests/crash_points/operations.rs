@@ -26,6 +26,7 @@ pub(crate) const CASES: &[Case] = &[
 
 pub(crate) const EXTENDED_CASES: &[Case] = &[
     case!(scheduled_runs_skip_no_order),
+    case!(an_idle_shop_records_no_runs),
     case!(a_webhook_stays_with_its_url),
 ];
 
@@ -95,6 +96,35 @@ async fn scheduled_runs_skip_no_order(chain: &Chain) {
 
     let delete = "DELETE FROM orders WHERE user_name = 'other'";
     chain.execute(Order, delete).await;
+}
+
+/// Each record would also be a write to the store, on all members.
+async fn an_idle_shop_records_no_runs(chain: &Chain) {
+    chain.set("order.step-timeout", "1s");
+    chain.start().await;
+    let id = chain.place(&chain.basket(USERS[0], 0)).await;
+    chain.settle().await;
+
+    let passed = format!("order_reconciliations WHERE last_id >= {id}");
+    until("the order is compared", async || {
+        chain.count(Order, &passed).await > 0
+    })
+    .await;
+    wait_for_a_whole_run(chain).await;
+    let records = chain.count(Order, "order_reconciliations").await;
+
+    wait_for_a_whole_run(chain).await;
+
+    assert_eq!(chain.count(Order, "order_reconciliations").await, records);
+}
+
+/// A scheduled run reads the reservations of a small shop at most twice.
+async fn wait_for_a_whole_run(chain: &Chain) {
+    for _ in 0..5 {
+        let before = chain.calls(Inventory, "Ledger/List").await;
+        let has_read = async || chain.calls(Inventory, "Ledger/List").await > before;
+        until("a run has read the reservations", has_read).await;
+    }
 }
 
 /// Another URL takes the position of the one whose webhook waits.
