@@ -68,8 +68,8 @@ pub(crate) fn is_extended() -> bool {
     std::env::var_os("TESTS_EXTENDED").is_some()
 }
 
-/// The number of seeds for a simulation of whole clusters: `all` under `tests/run`, and one in the
-/// unoptimised build of `cargo test`.
+/// The number of seeds for a simulation of whole clusters: `all` under `tests/run`, and one under
+/// `cargo test`.
 pub(crate) fn cluster_seeds(all: u64) -> u64 {
     if is_extended() { all } else { 1 }
 }
