@@ -29,7 +29,7 @@ impl App {
         Ok(tracer)
     }
 
-    /// Starts the exporter with the first service. A program that serves nothing has no spans.
+    /// Starts the exporter with the first service or queue. A program with neither has no spans.
     pub(crate) fn start_exporter(&self) -> Result<(), StartError> {
         self.start_exporter_as(false)
     }

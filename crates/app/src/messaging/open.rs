@@ -106,6 +106,8 @@ impl App {
             queue = namespace::for_service(queue, claimant, open.admission.clone());
         }
 
+        // The relay and the consumers work from here on, before any service listens.
+        self.start_exporter()?;
         let messaging = Messaging::start(
             shards,
             queue,

@@ -4,11 +4,13 @@ use std::sync::{Arc, atomic::AtomicU32, atomic::Ordering::SeqCst};
 
 use bytes::Bytes;
 use catena_app::{
-    Error, Service, Success,
+    App, Error, Result, Service, Settings, Success,
     axum::{
         Router,
         routing::{get, post},
     },
+    data::{self, Tables, Transaction},
+    queue::{Handler, async_trait},
     reasons,
 };
 use catena_exporter::COLLECTOR;
@@ -22,6 +24,23 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::{Fixture, TIMEOUT};
 
+/// Starts a collector, and returns the spans that it gets.
+async fn start_collector(fixture: &Fixture) -> watch::Receiver<Vec<Span>> {
+    let (sender, spans) = watch::channel(Vec::new());
+    let receive = post(async move |body: Bytes| {
+        let resources = ExportTraceServiceRequest::decode(body)
+            .unwrap()
+            .resource_spans;
+        let scopes = resources.into_iter().flat_map(|it| it.scope_spans);
+        sender.send_modify(|spans| spans.extend(scopes.flat_map(|it| it.spans)));
+    });
+    let collector = Service::new(COLLECTOR).http(Router::new().route("/v1/traces", receive));
+    fixture
+        .serve(collector.forms_below("/v1/").without_traces())
+        .await;
+    spans
+}
+
 /// A shop that calls a stock service, which fails at every other request.
 struct System {
     fixture: Fixture,
@@ -30,18 +49,8 @@ struct System {
 
 impl System {
     async fn start() -> Self {
-        let (fixture, (sender, spans)) = (Fixture::start(), watch::channel(Vec::new()));
-        let receive = post(async move |body: Bytes| {
-            let resources = ExportTraceServiceRequest::decode(body)
-                .unwrap()
-                .resource_spans;
-            let scopes = resources.into_iter().flat_map(|it| it.scope_spans);
-            sender.send_modify(|spans| spans.extend(scopes.flat_map(|it| it.spans)));
-        });
-        let collector = Service::new(COLLECTOR).http(Router::new().route("/v1/traces", receive));
-        fixture
-            .serve(collector.forms_below("/v1/").without_traces())
-            .await;
+        let fixture = Fixture::start();
+        let spans = start_collector(&fixture).await;
 
         let requests = Arc::new(AtomicU32::new(0));
         let count = get(async move || match requests.fetch_add(1, SeqCst) % 2 {
@@ -156,4 +165,39 @@ async fn a_request_that_is_not_sampled_keeps_its_span_if_it_fails() {
             .contains(&attribute("error.type", "INTERNAL".into()))
     );
     system.fixture.stop().await;
+}
+
+struct Ignore;
+
+#[async_trait]
+impl Handler for Ignore {
+    async fn handle(&self, _tx: &mut Transaction, _message: &data::Message) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// A program that starts again finds messages that have waited for it.
+#[tokio::test]
+async fn a_message_has_its_span_before_any_service_listens() {
+    const TABLES: Tables = Tables::new("points", &[]);
+
+    let (fixture, dir) = (Fixture::start(), tempfile::tempdir().unwrap());
+    let mut spans = start_collector(&fixture).await;
+    let sqlite = |name| format!("sqlite:{}", dir.path().join(name).display());
+    let settings = Settings::new("points")
+        .database(&sqlite("points.db"))
+        .queue(&sqlite("queue.db"));
+    let worker = App::with_store(fixture.member.kv(), settings).unwrap();
+    let messaging = worker.messaging(&TABLES).await.unwrap();
+
+    let mut message = data::Message::new("visits", "ann", "");
+    let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    message.headers.insert("traceparent".into(), parent.into());
+    messaging.queue().publish(&[message]).await.unwrap();
+    messaging.consume("visits", Ignore).unwrap();
+
+    let processed = spans.wait_for(|spans| spans.iter().any(|it| it.name == "visits process"));
+    timeout(TIMEOUT, processed).await.unwrap().unwrap();
+    worker.shut_down().await;
+    fixture.stop().await;
 }
