@@ -1,4 +1,4 @@
-//! Kubernetes, its clients, Traefik, oauth2-proxy and a server with the API of S3, from conda-forge.
+//! Kubernetes, its clients, Traefik, oauth2-proxy, grpcurl and a server with the API of S3, from conda-forge.
 
 use std::{path::PathBuf, process::Command};
 
@@ -36,6 +36,11 @@ pub fn traefik() -> Result<PathBuf, MissingProgram> {
 /// The folder with `oauth2-proxy`.
 pub fn oauth2_proxy() -> Result<PathBuf, MissingProgram> {
     install("oauth2-proxy", "oauth2-proxy=7.15.1")
+}
+
+/// The folder with `grpcurl`.
+pub fn grpcurl() -> Result<PathBuf, MissingProgram> {
+    install("grpcurl", "grpcurl=1.9.3")
 }
 
 fn install(name: &'static str, packages: &str) -> Result<PathBuf, MissingProgram> {

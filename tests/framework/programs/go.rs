@@ -68,22 +68,6 @@ impl fmt::Display for RegistryLibrary {
     }
 }
 
-/// Returns the directory of grpcurl, building it if necessary.
-pub fn grpcurl() -> Result<PathBuf, MissingProgram> {
-    let module = peers_dir().join("grpcurl");
-    let built = pin(&module).and_then(|pin| {
-        install_once("grpcurl", &pin, |dir| {
-            let mut go = Command::new("go");
-            go.current_dir(&module)
-                .args(["build", "-trimpath", "-o"])
-                .arg(dir.join("grpcurl"))
-                .arg("github.com/fullstorydev/grpcurl/cmd/grpcurl");
-            run_install_command(go, "go")
-        })
-    });
-    built.map_err(|error| MissingProgram::new("grpcurl", error))
-}
-
 /// Returns etcd's load generator `benchmark`, building it if necessary.
 pub fn etcd_benchmark() -> Result<PathBuf, MissingProgram> {
     let built = fs::read(peers_dir().join("go.sum")).and_then(|pin| {
