@@ -219,8 +219,10 @@ async fn alarms_are_set_listed_and_cleared(s: &Session<'_>) -> Result<()> {
     ensure!(alarm(&s.client, GET, 0, CORRUPT).await?.is_empty());
 
     let errors = s.client.status().await?.errors;
+    // Go's protobuf chooses the number of spaces by a hash of the program.
+    let expected = ["memberID:5", "alarm:NOSPACE"];
     ensure!(
-        errors.len() == 1 && errors[0].trim() == "memberID:5 alarm:NOSPACE",
+        errors.len() == 1 && errors[0].split_whitespace().eq(expected),
         "{errors:?}"
     );
     ensure!(alarm(&s.client, DEACTIVATE, 6, NOSPACE).await?.is_empty());

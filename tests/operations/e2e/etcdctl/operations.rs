@@ -213,8 +213,10 @@ async fn alarms_are_listed_and_disarmed(f: &Fixture<'_>) -> Result<()> {
         })
         .await?;
 
+    // Go's protobuf chooses the number of spaces by a hash of the program.
     let line = format!("memberID:{member_id} alarm:NOSPACE");
-    ensure!(f.ok(&["alarm", "list"])?.contains(&line));
+    let names_alarm = |output: String| output.replace("  ", " ").contains(&line);
+    ensure!(names_alarm(f.ok(&["alarm", "list"])?));
     ensure!(
         f.fails(&["put", "k", "v"])?
             .contains("etcdserver: mvcc: database space exceeded")
@@ -223,7 +225,7 @@ async fn alarms_are_listed_and_disarmed(f: &Fixture<'_>) -> Result<()> {
     if f.release != Release::V34 {
         ensure!(f.ctl.run(&["endpoint", "health"])?.code == 1);
     }
-    ensure!(f.ok(&["alarm", "disarm"])?.contains(&line));
+    ensure!(names_alarm(f.ok(&["alarm", "disarm"])?));
     ensure!(f.ok(&["put", "k", "v"])? == "OK\n");
     Ok(())
 }
