@@ -1,4 +1,4 @@
-//! Records the profile and the features of this build for `catena version`.
+//! Records the profile and the features of this build for `catena version`, and links the build of the tests.
 
 use std::{env, path::Path};
 
@@ -11,6 +11,11 @@ fn main() {
     println!("cargo::rustc-env=BUILD_PROFILE={profile}");
     println!("cargo::rustc-env=BUILD_FEATURES={features}");
     println!("cargo::rerun-if-changed=build.rs");
+
+    // The tests start the program thousands of times. At a fixed address, its tables need no relocation.
+    if profile == "extended" && env::var("CARGO_CFG_TARGET_OS").is_ok_and(|os| os == "linux") {
+        println!("cargo::rustc-link-arg-bins=-Wl,--no-pie");
+    }
 }
 
 /// Cargo's variable `PROFILE` says only `debug` or `release`. The name of a custom profile appears
