@@ -2,8 +2,7 @@
 
 use std::process::ExitCode;
 
-use catena_allocator as _;
-
 fn main() -> ExitCode {
+    catena_allocator::return_freed_memory();
     catena::main()
 }
