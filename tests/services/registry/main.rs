@@ -73,6 +73,7 @@ const DEDICATED: &[&[DedicatedCase]] = &[outages::store_outage::CASES, config::s
 /// Cases that need a complete history, which other cases on the same store would compact.
 const COMPLETE_HISTORY: &[&[Case]] = &[
     config::ordering::CASES,
+    config::folders::EVERY_STATE_CASES,
     config::invalid_documents::REVISION_CASES,
     config::http_api::RESUME_CASES,
     config::websocket::RESUME_CASES,

@@ -67,12 +67,14 @@ impl EventQueue {
         self.skip_to(watch, reached);
     }
 
-    /// The revision that the queued events need a watch to reach. `None` if the watch is there, or if its
-    /// own events must be applied first.
+    /// The first revision of the queued events that a watch has not reached. `None` if there is none, or if
+    /// its own events must be applied first.
+    ///
+    /// A later revision would hide a document that exists at this one, and is deleted again.
     pub(super) fn waits_for(&self, watch: usize) -> Option<i64> {
-        let last = self.events.last()?.revision();
-        let is_behind = self.next_revisions[watch] <= last;
-        (is_behind && self.first_of(watch).is_none()).then_some(last)
+        let mut revisions = self.events.iter().map(Event::revision);
+        let first = revisions.find(|revision| *revision >= self.next_revisions[watch]);
+        first.filter(|_| self.first_of(watch).is_none())
     }
 
     /// Declares that a watch has no further events up to this revision.

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::center::{open, options};
-use crate::fixture::{Case, Fixture, STEP_TIMEOUT, case};
+use crate::fixture::{Case, Fixture, STEP_TIMEOUT, SwitchableKv, case};
 
 pub(crate) const CASES: &[Case] = &[
     case!(apply_with_one_fault_changes_nothing),
@@ -26,8 +26,13 @@ pub(crate) const CASES: &[Case] = &[
     case!(undo_restores_documents_schemas_and_owners),
     case!(undo_loses_no_later_change),
     case!(large_apply_is_one_transaction_or_is_refused),
-    case!(listener_never_sees_a_part_of_an_apply),
     case!(new_process_that_rejects_an_apply_has_its_pruned_documents),
+];
+
+/// Cases that expect every state. After a compaction, a listener may skip some.
+pub(crate) const EVERY_STATE_CASES: &[Case] = &[
+    case!(listener_never_sees_a_part_of_an_apply),
+    case!(listener_that_catches_up_sees_no_part_of_an_apply),
 ];
 
 const NEEDS_RATE: &str = r#"{"required": ["rate"]}"#;
@@ -454,6 +459,43 @@ async fn listener_never_sees_a_part_of_an_apply(fixture: &Fixture) -> Result<()>
     framework::wait_until("the last apply is in effect", STEP_TIMEOUT, has_last).await?;
     let seen = seen.lock().clone();
     ensure!(seen == expected, "{seen:?}");
+    Ok(())
+}
+
+/// C4. One application has the same documents before and after the outage, but not in between.
+async fn listener_that_catches_up_sees_no_part_of_an_apply(fixture: &Fixture) -> Result<()> {
+    let (store, switch) = (Store::of(fixture), SwitchableKv::new(fixture.kv.clone()));
+    let config = open(options(switch.clone(), fixture, "u-1")).await?;
+    let watched = config.watch::<Value>("")?;
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let all = seen.clone();
+    let _subscription =
+        watched.on_change(move |tree: &Arc<Value>| all.lock().push(Value::clone(tree)))?;
+    let wait_for = async |tree: Value| {
+        let has_tree = async || (seen.lock().last() == Some(&tree)).then_some(());
+        framework::wait_until("the last apply is in effect", STEP_TIMEOUT, has_tree).await
+    };
+
+    // The watch of either application may be the first to deliver its events.
+    for (lasting, passing) in [
+        ("user/a.yaml", "_shared/b.yaml"),
+        ("_shared/a.yaml", "user/b.yaml"),
+    ] {
+        store.apply("shop", &[(lasting, "a: 0")]).await?;
+        wait_for(json!({"a": 0})).await?;
+        seen.lock().clear();
+
+        switch.disconnect();
+        let both = [(lasting, "a: 1"), (passing, "b: 1")];
+        store.apply("shop", &both).await?;
+        store.apply("shop", &[(lasting, "a: 2")]).await?;
+        switch.connect(fixture.kv.clone());
+
+        wait_for(json!({"a": 2})).await?;
+        let seen = seen.lock().clone();
+        let expected = [json!({"a": 1, "b": 1}), json!({"a": 2})];
+        ensure!(seen == expected, "{seen:?}");
+    }
     Ok(())
 }
 
