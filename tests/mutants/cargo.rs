@@ -89,6 +89,8 @@ fn run(
         // Makes property tests deterministic, and protects golden files.
         .env("PROPTEST_RNG_SEED", "1")
         .env_remove("UPDATE_GOLDENFILES")
+        // Without this, `tests/run` leaves out the crash points that `cargo test` has.
+        .env("CATENA_CRASH_SEEDS", "1")
         // A mutant changes only a few lines of a crate.
         .env("CARGO_INCREMENTAL", "1")
         .stdin(Stdio::null())
