@@ -32,7 +32,8 @@ pub fn return_freed_memory() {
     let _optional = thread::Builder::new().name("memory".into()).spawn(repeat);
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::{fs, hint::black_box};
 
