@@ -14,7 +14,7 @@ use mimalloc::MiMalloc;
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// How often memory is returned whose delay has ended.
+/// How often mimalloc is asked to return freed memory.
 const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Starts a thread that returns freed memory to the system.
