@@ -1,4 +1,5 @@
-//! Records the profile and the features of this build for `catena version`, and links the build of the tests.
+//! Records the profile and the features of this build for `catena version`. For `tests/run`, it also
+//! gives the program a fixed address.
 
 use std::{env, path::Path};
 
@@ -12,7 +13,7 @@ fn main() {
     println!("cargo::rustc-env=BUILD_FEATURES={features}");
     println!("cargo::rerun-if-changed=build.rs");
 
-    // The tests start the program thousands of times. At a fixed address, its tables need no relocation.
+    // The tests run many short commands. These start faster if the loader has nothing to relocate.
     if profile == "extended" && env::var("CARGO_CFG_TARGET_OS").is_ok_and(|os| os == "linux") {
         println!("cargo::rustc-link-arg-bins=-Wl,--no-pie");
     }
