@@ -7,7 +7,7 @@ use catena_util::task::spawn;
 use framework::until;
 
 use crate::{
-    cluster::{Cluster, get, is_unknown, put, put_with_retry},
+    cluster::{Cluster, WAIT_MAX, get, is_unknown, put, put_with_retry},
     delayed_answers::writes,
 };
 
@@ -29,6 +29,37 @@ async fn writes_go_on_without_the_leader_and_it_catches_up() {
     cluster.start(leader).await;
     cluster.wait_equal().await;
     assert_eq!(get(cluster.node(leader), "later").as_deref(), Some("1"));
+    cluster.shutdown().await;
+}
+
+/// A leader that is cut off appends an entry, but cannot apply it. The election timeout is long, so
+/// the leader does not step down before it has appended the entry.
+#[tokio::test]
+async fn leader_can_wait_for_the_entries_in_its_log() {
+    let cluster = Cluster::new(3, |config| config.election = Duration::from_secs(5)).await;
+    let leader = cluster.leader().await;
+    let node = cluster.node(leader);
+    put_with_retry(node, "before", "1").await;
+    let applied = || node.reader().applied().unwrap().index;
+    let (applied_before, appended_before) = (applied(), node.status().last_index);
+
+    cluster.network.isolate(leader, true);
+    let proposer = node.clone();
+    let proposal = spawn(async move { proposer.propose(put("after", "1")).await });
+    until("the entry", || node.status().last_index > appended_before).await;
+
+    // A short wait ends without the entry.
+    node.wait_for_appended(Duration::from_millis(1)).await;
+    assert_eq!(applied(), applied_before);
+
+    // The wait begins before the leader is connected again.
+    let wait = async {
+        node.wait_for_appended(WAIT_MAX).await;
+        assert!(applied() > applied_before, "the wait ended too early");
+    };
+    tokio::join!(biased; wait, async { cluster.network.isolate(leader, false) });
+
+    proposal.abort();
     cluster.shutdown().await;
 }
 
