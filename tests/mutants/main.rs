@@ -111,7 +111,8 @@ fn write_results(report: Report) -> Result<Report> {
     let text = format!(
         "# Mutants\n\n\
          Written by `tests/run mutants --all`. A mutant is killed by unit tests or by a test target: `log` is in the crate\n\
-         `wal`, `suite` in `store`, `client` in `client`, `cluster` and `transport` in `raft`, and `simulation` in `tests`.\n\n\
+         `wal`, `suite` in `store`, `client` in `client`, `cluster` and `transport` in `raft`, `crash_points` in `services`,\n\
+         and `simulation` and `e2e` in `tests`.\n\n\
          {report}"
     );
     fs::write(root().join("tests/mutants/results.md"), text)?;
