@@ -188,6 +188,7 @@ mod tests {
             ("host:1,", "expected"),
             ("host:1/topic", "expected"),
             ("host:1?acks=0", "rely on acks=all"),
+            ("host:1?enable.idempotence=true", "idempotence=false"),
             ("host:1?ssl.engine.location=a", "unknown parameter"),
             ("host:1?linger.ms=secret", "this value of linger.ms"),
             ("host:1?ssl.key.password=secret", "needs tls=true"),

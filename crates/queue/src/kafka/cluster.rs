@@ -136,15 +136,17 @@ impl Cluster {
         self.check(config.create_with_context(self.context.for_member()))
     }
 
-    /// A producer that has had a fatal error is replaced.
+    /// The producer is not idempotent, so that only the broker's answer confirms a message. An idempotent
+    /// one also confirms a refused batch if a later one succeeds, and a broker that does not know the
+    /// producer yet accepts the later one. The consumers' barrier skips the duplicates of retries.
     pub(super) fn producer(&self) -> Result<FutureProducer<Context>> {
         let mut clients = lock(&self.clients);
         match &clients.producer {
-            Some(producer) if producer.client().fatal_error().is_none() => Ok(producer.clone()),
-            _ => {
+            Some(producer) => Ok(producer.clone()),
+            None => {
                 let producer = self.client(&[
                     ("acks", "all"),
-                    ("enable.idempotence", "true"),
+                    ("enable.idempotence", "false"),
                     ("linger.ms", "1"),
                     ("message.timeout.ms", &TIMEOUT.as_millis().to_string()),
                 ])?;

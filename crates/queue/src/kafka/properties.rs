@@ -19,7 +19,6 @@ const FREE: &[&str] = &[
     "compression.level",
     "compression.type",
     "connections.max.idle.ms",
-    "enable.idempotence",
     "enable.metrics.push",
     "enable.ssl.certificate.verification",
     "fetch.max.bytes",
@@ -66,11 +65,12 @@ const FREE: &[&str] = &[
 ];
 
 /// The properties on which the guarantees rely, with the values that Catena sets.
-const FIXED: [(&str, &str); 7] = [
+const FIXED: [(&str, &str); 8] = [
     ("acks", "all"),
     ("allow.auto.create.topics", "false"),
     ("auto.offset.reset", "earliest"),
     ("enable.auto.commit", "false"),
+    ("enable.idempotence", "false"),
     ("isolation.level", "read_committed"),
     ("message.timeout.ms", "10000"),
     ("partition.assignment.strategy", "range"),

@@ -114,8 +114,8 @@ impl Publisher {
         }
     }
 
-    /// A message is sent only after the previous message with its key is confirmed. Otherwise, even an
-    /// idempotent producer could append the later message although the earlier message has failed.
+    /// A message is sent only after the previous message with its key is confirmed. Otherwise, the
+    /// broker could append the later message although the earlier message has failed.
     async fn publish_topic(
         &self,
         messages: Vec<Numbered<'_>>,

@@ -25,7 +25,7 @@ use rdkafka::{
     message::{Header, OwnedHeaders},
     mocking::MockCluster,
     producer::{FutureProducer, FutureRecord, Producer},
-    types::RDKafkaRespErr,
+    types::{RDKafkaApiKey, RDKafkaRespErr},
 };
 use tokio::runtime::Runtime;
 
@@ -44,6 +44,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(transactions_leave_no_lag),
     case!(discarded_dead_letters_do_not_return),
     case!(batches_fit_the_limit_of_their_topic),
+    case!(a_refused_batch_is_sent_again_after_a_later_one_succeeds),
     case!(another_cluster_is_used_only_after_the_printed_command),
     case!(properties_reach_all_clients),
     case!(an_upgraded_service_needs_no_rights_for_claims),
@@ -411,6 +412,24 @@ async fn properties_reach_all_clients(f: &Fixture) -> Result<()> {
     let list = admin.inner().fetch_group_list(Some(&id), WAIT)?;
     assert_eq!(list.groups()[0].members()[0].client_id(), "shop");
     member.close().await;
+    own.queue.close().await;
+    Ok(())
+}
+
+/// A broker that is just becoming the leader of a partition can refuse one batch and accept the next.
+async fn a_refused_batch_is_sent_again_after_a_later_one_succeeds(f: &Fixture) -> Result<()> {
+    let mock = MockCluster::new(1)?;
+    mock.create_topic(&f.topic, 1, 1)?;
+    let refusal = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION;
+    mock.request_errors(RDKafkaApiKey::Produce, &[refusal]);
+
+    // Each message is a batch of its own, and both are under way before the first answer.
+    mock.broker_round_trip_time(1, Duration::from_millis(50))?;
+    let url = format!("kafka://{}?batch.num.messages=1", mock.bootstrap_servers());
+    let own = Fixture::new(url, f.topic.clone()).await?;
+    let published = own.publish(0..2, 2).await?;
+
+    assert_received(&own.queue.read(&f.topic, 0, 0).await?, &published);
     own.queue.close().await;
     Ok(())
 }
